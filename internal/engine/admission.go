@@ -254,9 +254,7 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 		j.verdict = gate.Verdict{Action: gate.Cancel, Reason: "category_limit"}
 	} else {
 		quota, delay := j.verdict.Quota, time.Until(a.At)-time.Duration(s.e.clockOffset.Load())
-		j.verdict = gate.Verdict{
-			Action: gate.Wait, Reason: quota.WaitsFor, Until: a.At, Delay: delay, Recorded: func() { quota.NoteRefusal(j.Claimed, a.At) },
-		}
+		j.verdict = gate.Verdict{Action: gate.Wait, Reason: quota.WaitsFor, Until: a.At, Delay: delay, Recorded: quota.Refusal(j.Claimed, a.At, delay)}
 	}
 	s.e.stop(j)
 }

@@ -45,6 +45,7 @@ const (
 type refusals struct {
 	mu        sync.Mutex
 	byOpening map[opening]*refused
+	latest    map[uuid.UUID]opening // by waitlist
 	noted     int
 }
 
@@ -64,6 +65,11 @@ type refused struct {
 	changed            bool // since the last take
 }
 
+func (r *refused) inFront(job uuid.UUID) bool {
+	_, found := slices.BinarySearchFunc(r.front, job, compareIDs)
+	return found
+}
+
 // canWaitlist excludes the jobs that must be checked at every opening. A fallback derives its due time from its primary's. A
 // job with an assigned provider can be held while its neighbors are not, or the reverse.
 func canWaitlist(j *store.Claimed) bool {
@@ -72,14 +78,21 @@ func canWaitlist(j *store.Claimed) bool {
 }
 
 // note implements ratelimit.Quota.Refused.
-func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, until time.Time) {
+func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Time) {
 	if !canWaitlist(j) {
 		return
 	}
 	key := opening{waitlist: store.WaitlistKey(j), at: until.UnixMicro()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// An opening moves when a slot is taken again, for example after a slow admission. The jobs that wait for its earlier time
+	// are still ahead of j, unless that time has come or they are being refused again.
+	last := r.latest[key.waitlist]
+	if ahead := r.byOpening[last]; ahead != nil && last.at > now.UnixMicro() && ahead.WaitsFor == q.WaitsFor && !ahead.inFront(j.ID) {
+		key = last
+	}
 	jobs := r.entry(key, q, j)
+	r.latest[key.waitlist] = key
 	if i, known := slices.BinarySearchFunc(jobs.front, j.ID, compareIDs); !known {
 		jobs.front = slices.Insert(jobs.front, i, j.ID)
 	}
@@ -100,7 +113,7 @@ func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *gate.Job, joi
 // entry counts a job under its opening. The caller holds r.mu.
 func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *refused {
 	if r.noted++; r.byOpening == nil || r.noted > maxNoted {
-		r.byOpening, r.noted = make(map[opening]*refused), 1
+		r.byOpening, r.latest, r.noted = make(map[opening]*refused), make(map[uuid.UUID]opening), 1
 	}
 	jobs := r.byOpening[key]
 	if jobs == nil {
@@ -127,7 +140,9 @@ func (r *refusals) take() (all []store.WaitlistJobs) {
 			jobs.End = time.UnixMicro(key.at).Add(life)
 			all, jobs.IDs, jobs.changed = append(all, jobs.WaitlistJobs), nil, false
 		case !jobs.changed && time.Since(jobs.notedAt) > idleEvery:
-			delete(r.byOpening, key)
+			if delete(r.byOpening, key); r.latest[key.waitlist] == key {
+				delete(r.latest, key.waitlist)
+			}
 			continue
 		}
 		r.noted += len(jobs.front) + len(jobs.IDs)

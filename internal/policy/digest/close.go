@@ -80,7 +80,7 @@ func (w *window) settle() {
 			}
 		case w.wait.Action == gate.Wait:
 			if j.Verdict = w.wait; w.admission.OverQuota && !w.admission.Drop {
-				w.quota.NoteRefusal(j.Claimed, w.wait.Until)
+				j.Recorded = w.quota.Refusal(j.Claimed, w.wait.Until, w.wait.Delay)
 			}
 		case len(w.ended) == 0:
 			j.Delay = retryAfter

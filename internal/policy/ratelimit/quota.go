@@ -25,15 +25,17 @@ type Quota struct {
 	Category string
 	Limits   []QuotaLimit
 	WaitsFor string // stored with the jobs that wait
-	// Refused, if set, is told of each job that waits for the opening at until, once that wait is stored.
-	Refused func(q *Quota, job *store.Claimed, until time.Time)
+	// Refused, if set, is told of each job that waits for the opening at until, once that wait is stored. Both times are by the
+	// database's clock.
+	Refused func(q *Quota, job *store.Claimed, now, until time.Time)
 }
 
-// NoteRefusal calls q.Refused, if it is set.
-func (q *Quota) NoteRefusal(job *store.Claimed, until time.Time) {
-	if q.Refused != nil {
-		q.Refused(q, job, until)
+// Refusal returns the function to call once a refused job's wait is stored, or nil. The wait lasts delay and ends at until.
+func (q *Quota) Refusal(job *store.Claimed, until time.Time, delay time.Duration) func() {
+	if q.Refused == nil {
+		return nil
 	}
+	return func() { q.Refused(q, job, until.Add(-delay), until) }
 }
 
 // MostWithin returns an upper bound on the number of jobs that q admits within d.

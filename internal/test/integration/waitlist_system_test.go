@@ -33,9 +33,12 @@ func (b *bundle) awaitWaitlisted(n int) {
 
 // reachOpening lets the hour pass for the slots, the checks of waitlists and the jobs ahead of them. A due time in the
 // past would be behind the worker's claim mark, so newer jobs could be claimed first.
-func (b *bundle) reachOpening() {
+func (b *bundle) reachOpening() { b.reachOpeningThrough(uuid.Max) }
+
+// reachOpeningThrough is like reachOpening, but makes no job after last due.
+func (b *bundle) reachOpeningThrough(last uuid.UUID) {
 	b.exec(`with slots as (update @category_usage set used_at = used_at - interval '61 minutes')
-		update @notification_queue set next_attempt_at = now() where id in (select id from ` + dueAtOpening + `)`)
+		update @notification_queue set next_attempt_at = now() where id <= $1 and id in (select id from `+dueAtOpening+`)`, last)
 }
 
 func (b *bundle) requireSent(ids ...uuid.UUID) {
@@ -70,6 +73,10 @@ func TestSystemWaitlistKeepsOrderAndPriority(t *testing.T) {
 
 func TestSystemJobWhoseRefusalIsRecordedLateJoinsItsWaitlist(t *testing.T) {
 	t.Parallel()
+	requireLateRefusalJoins(t, func(*notifyq.Notification) {})
+}
+
+func requireLateRefusalJoins(t *testing.T, kind func(*notifyq.Notification)) {
 	b := newBundle(t)
 	b.setNews(newsPerHour(1, false))
 	b.run(accepting())
@@ -77,13 +84,30 @@ func TestSystemJobWhoseRefusalIsRecordedLateJoinsItsWaitlist(t *testing.T) {
 	b.scheduleMany(18, asNews)
 	b.awaitWaitlisted(18)
 
-	deferring, release := b.block("notification_queue", "update", `new.waits_for is not null and new.max_attempts = 7`)
-	late := b.schedule(asNews, func(n *notifyq.Notification) { n.MaxAttempts = 7 })
+	deferring, release := b.block("notification_queue", "update", `new.waits_for like 'category %' and new.max_attempts = 7`)
+	late := b.schedule(asNews, kind, func(n *notifyq.Notification) { n.MaxAttempts = 7 })
 	deferring()
 	b.awaitDue(b.schedule(asNews), afterOpening) // the waitlist has been updated since the refusal
 	release()
 	b.awaitDue(late, afterOpening)
 	require.Equal(t, 18, b.count(dueAtOpening))
+}
+
+func TestSystemDigestItemWhoseRefusalIsRecordedLateJoinsItsWaitlist(t *testing.T) {
+	t.Parallel()
+	requireLateRefusalJoins(t, func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Window: time.Second} })
+}
+
+func TestSystemJobJoinsItsWaitlistAfterTheOpeningHasMoved(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
+	b.run(accepting())
+	sent := b.await(b.schedule(asNews), notifyq.StatusSent).ID
+	b.scheduleMany(18, asNews)
+	b.awaitWaitlisted(18)
+	b.exec(`update @category_usage set used_at = used_at + interval '200 ms' where job_id = $1`, sent) // as by a repeated admission
+	b.awaitDue(b.schedule(asNews), afterOpening)
 }
 
 func TestSystemWaitlistReleasesJobsWhoseZoneTheHookChanged(t *testing.T) {
@@ -261,7 +285,7 @@ func TestSystemHeldDestinationDoesNotStallAnotherAddress(t *testing.T) {
 		b.scheduleMany(5, func(n *notifyq.Notification) { n.Recipient = "failing-" + n.IdempotencyKey + "@work.example" })
 		return b.count(`@notification_queue where subqueue = 'work.example' and last_error is null`) > 0
 	}, time.Minute, 100*time.Millisecond)
-	b.reachOpening()
+	b.reachOpeningThrough(ids[30]) // after failures, a worker also tries the newest due job, which could take the slot
 	b.requireSent(ids[0], ids[30])
 }
 
