@@ -18,8 +18,6 @@ const (
 	maxWatched = 64
 	// firstCheck is the time that a short transaction needs to commit.
 	firstCheck = time.Millisecond
-	// backoff spaces the checks by at least this fraction of the newest job's age, so that a rollback causes few of them.
-	backoff = 10
 )
 
 // commitWatcher wakes workers when callers' transactions commit. A NOTIFY in those transactions would serialize their
@@ -57,23 +55,11 @@ func (w *commitWatcher) watch(ctx context.Context, id uuid.UUID) {
 }
 
 func (w *commitWatcher) run() {
-	var checkedAt time.Time
 	for wait := firstCheck; wait > 0; {
 		time.Sleep(max(wait, time.Until(w.pace.Next())))
-		var done []uuid.UUID
-		if time.Since(checkedAt) >= w.newestAge()/backoff {
-			checkedAt = time.Now()
-			w.pace.Take(checkedAt)
-			done = w.check()
-		}
-		wait = w.forget(done)
+		w.pace.Take(time.Now())
+		wait = w.forget(w.check())
 	}
-}
-
-func (w *commitWatcher) newestAge() time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return time.Since(w.jobs[len(w.jobs)-1].since)
 }
 
 // check returns the jobs that need no further check. After an error that is all of them, and polling finds them.

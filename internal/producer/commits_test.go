@@ -47,8 +47,7 @@ func inBubble(t *testing.T, test func(t *testing.T, w *watched)) {
 func TestWorkersWakeSoonAfterACommitAndNotBefore(t *testing.T) {
 	t.Parallel()
 	for open, within := range map[time.Duration]time.Duration{
-		0: firstCheck, 3 * time.Millisecond: 3 * time.Millisecond, 300 * time.Millisecond: timing.PaceGap,
-		4 * time.Second: 4*time.Second/backoff + 2*timing.PaceGap,
+		0: firstCheck, 3 * time.Millisecond: 3 * time.Millisecond, 300 * time.Millisecond: timing.PaceGap, 4 * time.Second: timing.PaceGap,
 	} {
 		inBubble(t, func(t *testing.T, w *watched) {
 			w.watch(t.Context(), uuid.New())
@@ -76,23 +75,6 @@ func TestRollbacksAndErrorsWakeNoWorker(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Equal(t, before+1, w.checks.Load())
 		require.Zero(t, w.wakes.Load())
-	})
-}
-
-func TestRollbackCausesFewChecksAndDelaysNoLaterCommit(t *testing.T) {
-	t.Parallel()
-	inBubble(t, func(t *testing.T, w *watched) {
-		w.watch(t.Context(), uuid.New())
-		time.Sleep(watchFor + time.Second)
-		require.LessOrEqual(t, w.checks.Load(), int64(40))
-
-		w.watch(t.Context(), uuid.New())
-		time.Sleep(4 * time.Second)
-		w.visible.Store(true)
-		w.watch(t.Context(), uuid.New())
-		time.Sleep(timing.PaceGap)
-		synctest.Wait()
-		require.EqualValues(t, 1, w.wakes.Load())
 	})
 }
 
