@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
@@ -79,6 +80,7 @@ func newAppOn(t *testing.T, db *dbtest.DB, pool *pgxpool.Pool, via ...users.Via)
 	for _, channel := range []notifyq.Channel{email, sms, push, "PUSH.web"} {
 		a.worker.Providers[channel] = notifyq.ProviderConfig{Provider: a.provider}
 	}
+	testmode.Set(&a.worker, testmode.Options{KeepPrefetched: true}) // a stall of the machine must not change the order
 	a.Attach(&a.worker)
 	if len(via) > 0 {
 		require.NoError(t, a.SetCategory(t.Context(), "news", users.Category{Via: via}))

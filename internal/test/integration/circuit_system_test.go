@@ -86,7 +86,7 @@ func TestSystemWorkersTakeTurnsAtProbingAnUnavailableProvider(t *testing.T) {
 	const workers = 3
 	for range workers {
 		cfg := b.config(g)
-		testmode.Set(&cfg, testmode.Options{Cooldown: 200 * time.Millisecond})
+		tune(&cfg, func(o *testmode.Options) { o.Cooldown = 200 * time.Millisecond })
 		b.start(cfg)
 	}
 	require.Eventually(t, func() bool {

@@ -186,7 +186,7 @@ func (s *stage) startWorker() *runningWorker {
 	cfg.PollInterval, cfg.RecoveryInterval = 50*time.Millisecond, 200*time.Millisecond
 	now, err := notifyqtest.Now(s.t.Context(), s.Pool, s.Schema)
 	require.NoError(s.t, err)
-	testmode.Set(&cfg, testmode.Options{Advanced: time.Until(now)})
+	tune(&cfg, func(o *testmode.Options) { o.Advanced = time.Until(now) })
 	return s.start(cfg)
 }
 

@@ -45,7 +45,7 @@ func TestEventsWhoseClaimWasLostArePublishedAtOnce(t *testing.T) {
 	proxy.LoseAnswer("the unlucky one")
 	b.behind(proxy).relay(p, func(cfg *notifyq.RelayConfig) {
 		cfg.ID, cfg.MaxAttempts = "the unlucky one", 1
-		testmode.Set(cfg, testmode.Options{DisableHeartbeat: true}) // its registration has the name too
+		tune(cfg, func(o *testmode.Options) { o.DisableHeartbeat = true }) // its registration has the name too
 	})
 	b.awaitPublished(ids...)
 	require.Equal(t, len(ids), p.count())

@@ -177,6 +177,7 @@ func TestErasureStopsAPrefetchedJob(t *testing.T) {
 		return nil
 	}))
 	cfg.Concurrency = 1
+	setHeuristics(&cfg, true)
 	b.start(cfg)
 	require.NotEqual(t, secret, <-called)
 	erased := b.erased(notifyq.EraseParams{Recipient: secret})

@@ -279,9 +279,7 @@ func TestIdleWorkerSendsHeartbeatsWithoutWriting(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	cfg := b.config(accepting())
-	options := testmode.Get(&cfg)
-	options.Listener.Check = 50 * time.Millisecond
-	testmode.Set(&cfg, options)
+	tune(&cfg, func(o *testmode.Options) { o.Listener.Check = 50 * time.Millisecond })
 	b.start(cfg)
 	require.Eventually(t, func() bool { return b.count(`@workers where not beats`) == 1 }, patience, poll)
 	written := one[time.Time](b, `select seen_at from @workers`)

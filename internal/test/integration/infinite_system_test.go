@@ -1,14 +1,15 @@
 package integration
 
 import (
-	"os"
 	"testing"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
-// Each column is tested alone with one of the values, or at full size with all of them.
+// Each column is tested alone with one of the values, or for a release with all of them.
 func TestSystemOutOfRangeTimestampBreaksNoRead(t *testing.T) {
 	t.Parallel()
-	full := os.Getenv("NOTIFYQ_TEST_TIMESTAMPS") == "full"
+	full := level.Release()
 	for i, value := range infinite {
 		t.Run(value, func(t *testing.T) {
 			t.Parallel()

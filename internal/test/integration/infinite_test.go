@@ -44,7 +44,7 @@ func (b *bundle) allowed(statement string, args ...any) bool {
 
 func TestInfiniteTimestampBreaksNoRead(t *testing.T) {
 	t.Parallel()
-	readWithTime(t, infinite[0], func(int) bool { return false }) // the system tier covers the other values, and each column alone
+	readWithTime(t, infinite[0], func(int) bool { return false }) // a system test covers the other values, and each column alone
 }
 
 // readWithTime stores value in each selected timestamp column alone, and then in all columns together. Each time, it makes every read.

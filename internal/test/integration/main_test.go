@@ -2,11 +2,98 @@ package integration
 
 import (
 	"flag"
+	"os"
+	"os/exec"
+	"strings"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
+
+// quick are the tests that a plain go test runs. They cover each feature once. Use -run to select any other.
+var quick = []string{
+	// Scheduling
+	"TestScheduleReturnsTheStoredJob",
+	"TestScheduleTxIsSeenOnlyAfterCommit",
+	"TestScheduleTxLeavesNothingAfterRollback",
+	"TestScheduleManyReturnsResultsInRequestOrder",
+	"TestScheduleSQLTxLeavesTheSessionAsItWas",
+	"TestScheduleInSQLMatchesTheLibrary",
+	"TestIdenticalConcurrentSchedulesCreateOneJob",
+	"TestWhatCountsAsTheSameRequest",
+	"TestPastedFormsAreOneRecipient",
+	"TestContentIsStoredOnceAndDeliveredByteForByte",
+	// Delivery
+	"TestTenWorkersDeliverEachJobOnce",
+	"TestNoJobIsDeliveredOrHeldBeforeItIsDue",
+	"TestHigherPriorityGoesFirst",
+	"TestScheduledJobsAreHandedToAWorkerOfTheProcess",
+	"TestJobOfAnotherProcessStartsWithoutWaitingForAPoll",
+	"TestEachJobOfABatchGetsItsOwnResult",
+	"TestPrepareRendersClaimedAndHandedOffJobs",
+	"TestResolveMovesAJobBeforeSuppression",
+	"TestTraceContextOfTheCallerReachesTheProvider",
+	// Failures
+	"TestTransientFailureIsTriedAgainAfterABackoff",
+	"TestJobIsDeadLetteredAfterItsLastAttempt",
+	"TestJobsExpireWhereverTheyWait",
+	"TestCrashAfterAcceptanceResendsUnderTheSameKey",
+	"TestLateWorkerCannotOverwriteTheNewOwner",
+	"TestPolicyDecidesHowAmbiguousOutcomeIsHandled",
+	"TestJobChangesProviderOnlyIfItWasNotAccepted",
+	"TestShutdownFinishesRunningJobsAndReleasesTheRest",
+	"TestStoreFollowsTheModelOfStatesAndFences",
+	// Limits
+	"TestRateLimitHoldsOverTenWorkers",
+	"TestCategoryLimitIsExactAcrossWorkers",
+	"TestCategoryQuietHoursOverridesAndEssential",
+	"TestReserveKeepsARecipientsSlotsForLoginCodes",
+	"TestQuotaIsKeptForTheJobsOfACrashedWorker",
+	"TestBacklogAndHorizonHoldOnEveryPath",
+	// Groups, digests and fallbacks
+	"TestPausedGroupWaitsUntilItIsResumed",
+	"TestReplaceCancelsOnlyEarlierCallsOfItsGroup",
+	"TestUsersNeverShareADigest",
+	"TestFallbackFollowsThePrimaryOutcome",
+	// Reports, consent and personal data
+	"TestReportSettlesAWaitingRetry",
+	"TestReportEventsAreWrittenOnce",
+	"TestSuppressionCoversItsScope",
+	"TestLatestOfStopAndStartWins",
+	"TestErasureLeavesNoPersonalData",
+	"TestSensitivePayloadIsErasedWithoutAWorker",
+	"TestLogsContainNoPersonalData",
+	"TestRetentionArchivesRemovedRowsAsJSONLines",
+	// Tenants and users
+	"TestAnotherTenantsJobsAreNotFound",
+	"TestPausedTenantIsSkippedAndResumesInOrder",
+	"TestUsageSurvivesCompactionErasureAndRetention",
+	"TestTenantWebhookReceivesOnlyItsTenantsMatchingEvents",
+	"TestJobsAreListedFoundAndCancelledByUser",
+	// Events
+	"TestEveryFinalStatusWritesOneEventWithTheSpecifiedBody",
+	"TestEveryRequestGetsOneEvent",
+	"TestPublishTxStoresTheEventWithTheTransaction",
+	"TestWorkerWithAPublisherPublishesJobOutcomes",
+	"TestEventIsParkedAfterItsAttemptsAndRedrivenUnderItsID",
+	"TestGoneReceiverIsDisabledAndMissesNothing",
+	"TestVerifyWebhookVector",
+	// Operations
+	"TestCancelEndsAPendingJobOnce",
+	"TestRedriveStartsAJobOver",
+	"TestBackgroundRedriveTakesAllJobsThatHadEnded",
+	"TestPauseAffectsOnlyItsChannel",
+	"TestListByCreationTime",
+	"TestStatsCountEveryStatus",
+	"TestOperationsReportWhoDidWhatToAJob",
+	"TestExplainReportsWhatDelaysAJob",
+	"TestHealthReportsFailingJobsAndEvents",
+	"TestRoleWithTheGrantsRunsEverything",
+	"TestLibraryHasFewDependenciesOtherThanPgx",
+}
 
 func TestMain(m *testing.M) {
 	if !level.Release() { // which keeps rapid's hundred random sequences; flags override both
@@ -15,5 +102,13 @@ func TestMain(m *testing.M) {
 	}
 	dbtest.AtOnce(10)
 	dbtest.ExcludeOnCitus(notOnCitus)
+	level.Only(quick)
 	dbtest.Main(m)
+}
+
+func TestQuickTestsExist(t *testing.T) {
+	t.Parallel()
+	listed, err := exec.CommandContext(t.Context(), os.Args[0], "-test.list=.").Output()
+	require.NoError(t, err)
+	require.Subset(t, strings.Fields(string(listed)), quick)
 }

@@ -24,7 +24,7 @@ func TestWorkerBehindPgBouncerFallsBackToPolling(t *testing.T) {
 	b.client = b.newClient(pool, notifyq.ClientConfig{})
 	pooled := b.through(pool)
 	cfg := pooled.config(accepting())
-	testmode.Set(&cfg, testmode.Options{Listener: listen.Times{Timeout: 2 * time.Second}})
+	tune(&cfg, func(o *testmode.Options) { o.Listener = listen.Times{Timeout: 2 * time.Second} })
 	pooled.start(cfg)
 	require.Eventually(t, func() bool { return strings.Contains(b.logs.written(), "listener.deaf") }, patience, poll)
 	b.await(b.scheduled(email("k")).ID, notifyq.StatusSent)

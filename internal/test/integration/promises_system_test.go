@@ -220,7 +220,7 @@ func TestSystemListenerSurvivesIdleSessionTimeout(t *testing.T) {
 	short := b.through(b.newPool(with("idle_session_timeout", "3s")))
 	worker := short.listening(accepting(), func(cfg *notifyq.WorkerConfig) {
 		cfg.PollInterval = time.Minute
-		testmode.Set(cfg, testmode.Options{Listener: listen.Times{Connect: patience, Timeout: patience}}) // only the server may end it
+		tune(cfg, func(o *testmode.Options) { o.Listener = listen.Times{Connect: patience, Timeout: patience} }) // only the server may end it
 	})
 	for range 2 { // sessions that are idle for as long are terminated
 		conn, err := pgx.ConnectConfig(t.Context(), short.Pool.Config().ConnConfig)

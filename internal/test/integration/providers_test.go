@@ -25,7 +25,6 @@ func provider(deliver func(d notifyq.Delivery) error) notifyq.ProviderFunc {
 type courier struct {
 	respond func(ctx context.Context, d notifyq.Delivery) error
 	started chan notifyq.Delivery
-	blocks  bool // until the test responds
 
 	mu    sync.Mutex
 	calls []notifyq.Delivery
@@ -56,7 +55,6 @@ func held() (c *courier, results chan error) {
 			return ctx.Err()
 		}
 	})
-	c.blocks = true
 	return c, results
 }
 
@@ -64,7 +62,6 @@ func held() (c *courier, results chan error) {
 func ignoringContext() (c *courier, results chan error) {
 	results = make(chan error)
 	c = newCourier(func(context.Context, notifyq.Delivery) error { return <-results })
-	c.blocks = true
 	return c, results
 }
 

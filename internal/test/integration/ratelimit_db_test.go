@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -74,6 +73,7 @@ func (r *limitRun) work(n int, cfg notifyq.WorkerConfig, limits ...notifyq.RateL
 		}
 	}
 	cfg.Schema, cfg.Client, cfg.Logger = r.Schema, r.client, r.logs.logger()
+	setHeuristics(&cfg, false)
 	var running []*runningWorker
 	for range n {
 		running = append(running, r.start(cfg))
@@ -419,7 +419,6 @@ func hotRecipient(t *testing.T, hot, others int, limit notifyq.RateLimit, more i
 	}
 	r.scheduleAll(rest)
 	var cfg notifyq.WorkerConfig
-	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // count only the claims that the limit causes
 	stop := r.work(2, cfg, limit)
 	of := func(starts []limitStart, hot bool) []limitStart {
 		return slices.DeleteFunc(starts, func(s limitStart) bool { return (s.recipient == "hot@example.test") != hot })

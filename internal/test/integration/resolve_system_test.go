@@ -160,7 +160,7 @@ func TestSystemJobsWithAUserProbeAnOpenCircuit(t *testing.T) {
 		return notifyq.Unavailable(errors.New("down"))
 	}))
 	cfg.Resolve = eachTarget(func(*notifyq.Target) {})
-	testmode.Set(&cfg, testmode.Options{Cooldown: 100 * time.Millisecond})
+	tune(&cfg, func(o *testmode.Options) { o.Cooldown = 100 * time.Millisecond })
 	b.start(cfg)
 	b.awaitJob(ids[0], func(notifyq.Job) bool { return b.count(`@holds`) > 0 })
 	repaired.Store(true)

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -54,7 +53,6 @@ func TestPausedTenantIsSkippedAndResumesInOrder(t *testing.T) {
 	}))
 	require.NoError(t, notifyqtest.RunDue(t.Context(), b.Pool, cfg))
 	cfg.Concurrency = 1
-	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // a job that is released during a stall can be overtaken
 	b.start(cfg)
 	lastWrite := func() time.Time {
 		for _, other := range []string{"", "bolt", "", "bolt"} {

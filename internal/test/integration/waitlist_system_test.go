@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
 // The jobs on a waitlist are due at least an hour after the next opening.
@@ -55,7 +54,6 @@ func TestSystemWaitlistKeepsOrderAndPriority(t *testing.T) {
 	ids := b.scheduleMany(300, asNews)
 	cfg := b.config(accepting())
 	cfg.Concurrency = 1
-	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // a job that is released during a stall can be overtaken
 	b.start(cfg)
 	for opening := 1; opening <= 4; opening++ {
 		b.requireSent(ids[:opening*most]...)
@@ -272,7 +270,6 @@ func TestSystemHeldDestinationDoesNotStallAnotherAddress(t *testing.T) {
 		return nil
 	}))
 	cfg.Concurrency = 1
-	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // a job that is released during a stall can be overtaken
 	b.start(cfg)
 	b.requireSent(ids[0])
 	b.awaitWaitlisted(2 * 2 * 9)
@@ -295,7 +292,6 @@ func (b *bundle) fullWaitlist(ahead int) (sent uuid.UUID, behind []uuid.UUID) {
 	b.setNews(newsPerHour(1, false))
 	cfg := b.config(accepting())
 	cfg.Concurrency = 1
-	testmode.Set(&cfg, testmode.Options{KeepPrefetched: true}) // a job that is released during a stall can be overtaken
 	b.start(cfg)
 	sent = b.await(b.schedule(asNews), notifyq.StatusSent).ID
 	b.scheduleMany(ahead, asNews, func(n *notifyq.Notification) { n.Group = "ahead" })

@@ -22,10 +22,21 @@ func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
 		ShutdownTimeout:  patience,
 		Retry:            notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
-	if c, ok := p.(*courier); ok && c.blocks { // otherwise what the worker holds would depend on timing
-		testmode.Set(&cfg, testmode.Options{KeepPrefetched: true})
-	}
+	setHeuristics(&cfg, false)
 	return cfg
+}
+
+// setHeuristics turns on or off the rules by which a worker reacts to slow calls, such as releasing prefetched jobs after a
+// second. With them, a stall of the machine changes what a worker holds and in which order it delivers.
+func setHeuristics(cfg *notifyq.WorkerConfig, on bool) {
+	tune(cfg, func(o *testmode.Options) { o.KeepPrefetched = !on })
+}
+
+// tune changes some of a worker's or relay's test options and keeps the others.
+func tune(cfg testmode.Config, change func(*testmode.Options)) {
+	o := testmode.Get(cfg)
+	change(&o)
+	testmode.Set(cfg, o)
 }
 
 // renewableLease is the shortest lease for a test in which every renewal must be on time. Leases run on the database's
