@@ -13,10 +13,9 @@ import (
 // coverage counts the requests in which each pair of features met. Features are named after verbs and arguments, so a new
 // one needs no entry here.
 type coverage struct {
-	mu        sync.Mutex
-	pairs     map[[2]string]int // a feature is also paired with itself
-	reached   map[string]int    // scenarios by situation
-	scenarios int
+	mu      sync.Mutex
+	pairs   map[[2]string]int   // a feature is also paired with itself
+	reached map[string][]uint64 // seeds by situation
 }
 
 // situations are the cases with users that the fixed seeds must reach. Those without a test are reported by a step or an invariant.
@@ -47,7 +46,7 @@ var situations = map[string]func(*job) bool{
 func (l *ledger) reach(situation string) { l.reached = append(l.reached, situation) }
 
 func (c *coverage) missedSituations() []string {
-	return filter(slices.Sorted(maps.Keys(situations)), func(name string) bool { return c.reached[name] == 0 })
+	return filter(slices.Sorted(maps.Keys(situations)), func(name string) bool { return len(c.reached[name]) == 0 })
 }
 
 // details are the arguments that are not features of their own.
@@ -112,16 +111,15 @@ func (l *ledger) settingsMet(j *job) (met []step) {
 	return met
 }
 
-func (c *coverage) add(l *ledger) {
+func (c *coverage) add(seed uint64, l *ledger) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pairs == nil {
-		c.pairs, c.reached = map[[2]string]int{}, map[string]int{}
+		c.pairs, c.reached = map[[2]string]int{}, map[string][]uint64{}
 	}
-	c.scenarios++
 	for name, test := range situations {
 		if slices.Contains(l.reached, name) || test != nil && slices.ContainsFunc(l.jobs, test) {
-			c.reached[name]++
+			c.reached[name] = append(c.reached[name], seed)
 		}
 	}
 	for _, r := range l.requests {
@@ -151,7 +149,8 @@ func (c *coverage) String() string {
 		text += "\n"
 	}
 	for _, name := range slices.Sorted(maps.Keys(situations)) {
-		text += fmt.Sprintf("%-36s %4d scenarios\n", name, c.reached[name])
+		seeds := slices.Sorted(slices.Values(c.reached[name]))
+		text += fmt.Sprintf("%-44s %4d scenarios, such as seeds %v\n", name, len(seeds), seeds[:min(len(seeds), 20)])
 	}
 	return text
 }

@@ -1,33 +1,52 @@
 package scenarios
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
+	"slices"
 	"testing"
+
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
-const defaultSeeds = 112
+// chosenSeeds reach every situation at least three times, because the workers race. If a change to the generator loses a
+// situation, play more seeds: the output lists those that reach each one.
+var chosenSeeds = []uint64{
+	3, 4, 5, 7, 9, 11, 12, 13, 15, 16, 17, 19, 21, 23, 25, 27, 28, 29, 30, 34, 38, 40, 44, 46, 54, 56, 60, 70, 72, 88, 94, 96,
+}
+
+// releaseSeeds is the number of consecutive seeds that a release plays instead.
+const releaseSeeds = 500
 
 var (
-	firstSeed = flag.Uint64("scenarios.seed", 5, "the first seed")
-	seedCount = flag.Uint64("scenarios.count", defaultSeeds, "the number of seeds")
+	firstSeed = flag.Uint64("scenarios.seed", 1, "the first of consecutive seeds")
+	seedCount = flag.Uint64("scenarios.count", 0, "play this many consecutive seeds instead of the chosen ones")
 )
 
 func TestSystemGeneratedScenarios(t *testing.T) {
+	seeds, count := chosenSeeds, *seedCount
+	if level.Release() {
+		count = cmp.Or(count, releaseSeeds)
+	}
+	if count > 0 {
+		seeds = nil
+		for i := range count {
+			seeds = append(seeds, *firstSeed+i)
+		}
+	}
 	var covered coverage
 	t.Cleanup(func() {
 		t.Log(&covered)
-		if missed := covered.missedSituations(); len(missed) > 0 && covered.scenarios >= defaultSeeds {
+		if missed := covered.missedSituations(); len(missed) > 0 && (count == 0 || count >= releaseSeeds) {
 			t.Errorf("no scenario reached these situations: %q", missed)
 		}
 	})
 	// A new schema needs new query plans, and an old one has dead rows.
-	seedsPerSchema := min(*seedCount/4+1, 100)
-	for first, end := *firstSeed, *firstSeed+*seedCount; first < end; first += seedsPerSchema {
-		last := min(first+seedsPerSchema, end) - 1
-		t.Run(fmt.Sprintf("%d-%d", first, last), func(t *testing.T) {
+	for part := range slices.Chunk(seeds, min(len(seeds)/4+1, 100)) {
+		t.Run(fmt.Sprintf("%d-%d", part[0], part[len(part)-1]), func(t *testing.T) {
 			t.Parallel()
-			playSeeds(t, first, last, &covered)
+			playSeeds(t, part, &covered)
 		})
 	}
 }

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { dbtest.Main(m) }
 
 func TestGeneratedScenarios(t *testing.T) {
 	t.Parallel()
-	playSeeds(t, 1, 4, new(coverage))
+	playSeeds(t, []uint64{1, 2}, new(coverage))
 }
 
 func TestScripts(t *testing.T) {
@@ -43,14 +43,14 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// playSeeds plays the scenarios of a range of seeds in one schema.
-func playSeeds(t *testing.T, first, last uint64, covered *coverage) {
+// playSeeds plays the scenarios of some seeds in one schema.
+func playSeeds(t *testing.T, seeds []uint64, covered *coverage) {
 	db := dbtest.New(t)
-	for seed := first; seed <= last; seed++ {
+	for _, seed := range seeds {
 		s := generate(seed)
 		l, found := play(t.Context(), db, s)
 		if len(found) == 0 {
-			covered.add(l)
+			covered.add(seed, l)
 			continue
 		}
 		short, last, v := minimize(t.Context(), db, s, l, found[0])
