@@ -185,7 +185,7 @@ func TestValidateWorksInEveryQueryMode(t *testing.T) {
 	}
 }
 
-// The system tier tries more settings.
+// A system test tries more settings.
 func TestHostileRoleSettingsHaveNoEffect(t *testing.T) {
 	t.Parallel()
 	checkRoleSetting(t, "search_path = 'other', 'pg_catalog'")

@@ -19,7 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// The default tier has one scenario of each kind. The variations are in the sim_*_system_test.go files.
+// The quick tests have one scenario of each kind. The variations are in the sim_*_system_test.go files.
 
 func TestOutageLosesNothing(t *testing.T) { checkOutages(t, 20*time.Minute, 1, 3, 100) }
 

@@ -160,7 +160,7 @@ func (p *planTables) checkAll(t *testing.T, stage string) {
 	}
 }
 
-// The system tier has the other states of the tables: empty, full, drained, and under a held snapshot.
+// The system tests have the other states of the tables: empty, full, drained, and under a held snapshot.
 func TestPlansOnSmallTables(t *testing.T) {
 	t.Parallel()
 	p := newPlanTables(t)
