@@ -121,7 +121,7 @@ func TestErrorsSuggestCorrections(t *testing.T) {
 	require.Zero(t, s.stored(t))
 }
 
-func TestNullIsTheSameAsAbsent(t *testing.T) {
+func TestSystemNullIsTheSameAsAbsent(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	job := s.schedule(t, body("sendAt", "null", "delaySeconds", "null", "expiresAt", "null", "priority", "null", "maxAttempts", "null", "onAmbiguous", "null"))

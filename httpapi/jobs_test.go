@@ -59,7 +59,7 @@ func (s *server) fill(t *testing.T, count int, headers ...string) {
 	require.Equal(t, http.StatusOK, a.status, a.body)
 }
 
-func TestPaginationReturnsEachJobOnceDuringInserts(t *testing.T) {
+func TestSystemPaginationReturnsEachJobOnceDuringInserts(t *testing.T) {
 	t.Parallel()
 	s := serve(t, nil)
 	s.fill(t, 300)

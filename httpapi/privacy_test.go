@@ -12,7 +12,7 @@ import (
 )
 
 // Submitted data must not appear in logs, or in the body or headers of an error response.
-func TestNothingSubmittedGetsIntoLogsAndErrors(t *testing.T) {
+func TestSystemNothingSubmittedGetsIntoLogsAndErrors(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	const canary = "CANARY"

@@ -226,7 +226,7 @@ func TestConcurrentCallsSucceedWithDefaultLimits(t *testing.T) {
 	require.Equal(t, map[int]int{http.StatusCreated: 500, http.StatusOK: 50}, count)
 }
 
-func TestOneConnectionIsEnough(t *testing.T) {
+func TestSystemOneConnectionIsEnough(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	cfg := db.Pool.Config().Copy()

@@ -253,7 +253,7 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 	return a
 }
 
-func TestEveryRouteEnforcesScopesAndTenants(t *testing.T) {
+func TestSystemEveryRouteEnforcesScopesAndTenants(t *testing.T) {
 	t.Parallel()
 	for kind, keys := range map[string]func(*standalone.Config){"of the settings": manyKeys(t), "stored": storedKeys(manyKeys(t))} {
 		t.Run(kind, func(t *testing.T) {
@@ -333,7 +333,7 @@ func TestAccessTableCoversEveryRoute(t *testing.T) {
 }
 
 // The result depends only on the path, not on the caller or the ID.
-func TestUnsupportedMethodsAreRejectedForEveryKey(t *testing.T) {
+func TestSystemUnsupportedMethodsAreRejectedForEveryKey(t *testing.T) {
 	t.Parallel()
 	s := serve(t, func(c *standalone.Config) { manyKeys(t)(c); everything(c) })
 	mux := http.NewServeMux()

@@ -146,7 +146,7 @@ func memberCases() map[string][]string {
 	}
 }
 
-func TestScheduleJSONMatchesHTTP(t *testing.T) {
+func TestSystemScheduleJSONMatchesHTTP(t *testing.T) {
 	t.Parallel()
 	s := serveWithAddressCheck(t)
 	cases := memberCases()
@@ -231,7 +231,7 @@ func fallback(changes ...string) string {
 	return body(append([]string{"idempotencyKey", "", "channel", `"SMS"`, "recipient", `"+14155550123"`}, changes...)...)
 }
 
-func TestScheduleJSONMatchesHTTPForNestedMembers(t *testing.T) {
+func TestSystemScheduleJSONMatchesHTTPForNestedMembers(t *testing.T) {
 	t.Parallel()
 	s := serveWithAddressCheck(t)
 	cases, schemas := memberCases(), s.document(t).Components.Schemas
@@ -252,7 +252,7 @@ func TestScheduleJSONMatchesHTTPForNestedMembers(t *testing.T) {
 	}
 }
 
-func TestScheduleJSONMatchesHTTPForCombinedOptions(t *testing.T) {
+func TestSystemScheduleJSONMatchesHTTPForCombinedOptions(t *testing.T) {
 	t.Parallel()
 	s := serveWithAddressCheck(t)
 	content, err := s.client.StoreContent(t.Context(), "shared")

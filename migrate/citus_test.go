@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-func TestSchemaIsTheSameOnCitus(t *testing.T) {
+func TestSystemSchemaIsTheSameOnCitus(t *testing.T) {
 	t.Parallel()
 	checkCitusUpgrades(t, 0)
 }

@@ -74,7 +74,7 @@ func TestUpDoesNotBlockForeverWhenHostHoldsTernLock(t *testing.T) {
 }
 
 // The server rolls back the partial migration, and the next Up reruns it.
-func TestMigratorKilledInsideAMigrationLeavesNothingBroken(t *testing.T) {
+func TestSystemMigratorKilledInsideAMigrationLeavesNothingBroken(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
 	const gate = 4711

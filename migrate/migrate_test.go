@@ -121,7 +121,7 @@ func TestHostsVersionTableIsIgnored(t *testing.T) {
 	}
 }
 
-func TestTwoSchemasLiveInOneDatabase(t *testing.T) {
+func TestSystemTwoSchemasLiveInOneDatabase(t *testing.T) {
 	t.Parallel()
 	url := dbtest.NewDatabase(t)
 	pool := open(t, url)

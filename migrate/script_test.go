@@ -17,7 +17,7 @@ func upgradeSQL(t *testing.T, from int, online bool) string {
 	return script
 }
 
-func TestUpgradeScriptMatchesANewInstallation(t *testing.T) {
+func TestSystemUpgradeScriptMatchesANewInstallation(t *testing.T) {
 	t.Parallel()
 	checkUpgradeScript(t, 1, true)
 	for _, opts := range []migrate.UpgradeOptions{{From: -1}, {From: schema.Version + 1}, {Online: true}, {From: 1, Schema: "a'"}} {

@@ -91,7 +91,7 @@ func TestEveryTextIndexUsesByteOrder(t *testing.T) {
 }
 
 // A process may be killed after the last step and before the version is written.
-func TestStepsAreIdempotent(t *testing.T) {
+func TestSystemStepsAreIdempotent(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, schema.Version)
 	exec(t, pool, "insert into notifyq.claim_marks (channel, priority, next_attempt_at, id) values ('EMAIL', 1, now(), gen_random_uuid())")
@@ -104,7 +104,7 @@ func TestStepsAreIdempotent(t *testing.T) {
 }
 
 // Writers queue behind a statement that waits for an exclusive lock, so the migration must yield and retry.
-func TestWaitingMigrationDoesNotBlockWorkers(t *testing.T) {
+func TestSystemWaitingMigrationDoesNotBlockWorkers(t *testing.T) {
 	t.Parallel()
 	pool := atVersion(t, lastInOneTransaction)
 	exec(t, pool, "do $$ begin execute format('alter database %%I set deadlock_timeout = 10', current_database()); end $$")

@@ -33,7 +33,7 @@ func smsAfter(d time.Duration) change {
 	}
 }
 
-func TestAdvanceEndsEachKindOfWait(t *testing.T) {
+func TestSystemAdvanceEndsEachKindOfWait(t *testing.T) {
 	t.Parallel()
 	for name, waitAnHour := range map[string]func(w *world){
 		"due time": func(w *world) {

@@ -76,7 +76,7 @@ func TestRunDueCompletesAllJobsInOrder(t *testing.T) {
 }
 
 // A provider that always fails does not count as an outage here, and a day of retries runs at once.
-func TestRunDueDeadLettersJobThatAlwaysFails(t *testing.T) {
+func TestSystemRunDueDeadLettersJobThatAlwaysFails(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

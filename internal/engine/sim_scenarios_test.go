@@ -200,7 +200,7 @@ func TestLowPriorityShareIsKeptAndDelaysNoCode(t *testing.T) {
 	}
 }
 
-func TestJobsFailOverAndReturn(t *testing.T) {
+func TestSystemJobsFailOverAndReturn(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []Result{simRefused, simLogin, simQuota} {
 		for _, size := range []struct{ workers, campaign int }{{1, 0}, {1, 3000}, {3, 3000}} {
@@ -220,7 +220,7 @@ func TestJobsFailOverAndReturn(t *testing.T) {
 	}
 }
 
-func TestJobsThatMayHaveBeenAcceptedStayWithTheirProvider(t *testing.T) {
+func TestSystemJobsThatMayHaveBeenAcceptedStayWithTheirProvider(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []Result{simUnclear, simHang, simError} {
 		t.Run(fault.Error, func(t *testing.T) {

@@ -2,7 +2,7 @@ package store
 
 import "testing"
 
-func TestDiagnosisPlans(t *testing.T) {
+func TestSystemDiagnosisPlans(t *testing.T) {
 	t.Parallel()
 	p := newPlanTables(t)
 	p.little = true

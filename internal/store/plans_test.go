@@ -161,7 +161,7 @@ func (p *planTables) checkAll(t *testing.T, stage string) {
 }
 
 // The system tests have the other states of the tables: empty, full, drained, and under a held snapshot.
-func TestPlansOnSmallTables(t *testing.T) {
+func TestSystemPlansOnSmallTables(t *testing.T) {
 	t.Parallel()
 	p := newPlanTables(t)
 	p.little = true

@@ -99,7 +99,7 @@ func ask(ctx context.Context, address string) {
 }
 
 // Covers every password format, valid and invalid, in every process and command that connects.
-func TestNoFormOfDatabaseURLIsEverPrinted(t *testing.T) {
+func TestSystemNoFormOfDatabaseURLIsEverPrinted(t *testing.T) {
 	t.Parallel()
 	server := strings.Replace(dbtest.NewDatabase(t), "postgres://", "", 1)
 	_, place, _ := strings.Cut(server, "@")

@@ -34,7 +34,7 @@ func TestDisabledRouteKeepsItsMetricLabel(t *testing.T) {
 }
 
 // Prometheus stores each series for weeks, so unauthenticated callers must not be able to create many.
-func TestRequestsCannotInflateMetricCardinality(t *testing.T) {
+func TestSystemRequestsCannotInflateMetricCardinality(t *testing.T) {
 	t.Parallel()
 	s, err := settings.Load(append(fast(dbtest.New(t)), "DEMO=true", "API_KEYS=stranger-01234567:*:read"),
 		settings.Options{Role: settings.RoleAPI})

@@ -51,7 +51,7 @@ func echo(t *testing.T) (url string) {
 }
 
 // net/http logs unsolicited data on an idle connection, which must not expose the recipient or payload.
-func TestDataAfterAResponseIsNotPrinted(t *testing.T) {
+func TestSystemDataAfterAResponseIsNotPrinted(t *testing.T) {
 	t.Parallel()
 	for name, environ := range map[string]func(url string) []string{
 		"by a provider": func(url string) []string { return []string{"PROVIDER=http", "PROVIDER_URL=" + url} },

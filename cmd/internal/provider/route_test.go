@@ -20,7 +20,7 @@ import (
 )
 
 // The first call fails, and either provider accepts the next one.
-func TestRealProvidersFailOverOnlyIfNothingWasAccepted(t *testing.T) {
+func TestSystemRealProvidersFailOverOnlyIfNothingWasAccepted(t *testing.T) {
 	t.Parallel()
 	const disconnect, secondary = 0, "b_http"
 	for _, c := range []struct {

@@ -197,7 +197,7 @@ func (r *recorder) Errorf(format string, args ...any) {
 	r.errors = append(r.errors, fmt.Sprintf(format, args...))
 }
 
-func TestStandbyFollowsItsPrimaryUntilItIsPromoted(t *testing.T) {
+func TestSystemStandbyFollowsItsPrimaryUntilItIsPromoted(t *testing.T) {
 	t.Parallel()
 	server := NewServer(t)
 	db := server.New(t)

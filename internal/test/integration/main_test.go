@@ -2,18 +2,14 @@ package integration
 
 import (
 	"flag"
-	"os"
-	"os/exec"
-	"strings"
 	"testing"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // quick are the tests that a plain go test runs. They cover each feature once. Use -run to select any other.
+// CI fails if one does not exist.
 var quick = []string{
 	// Scheduling
 	"TestScheduleReturnsTheStoredJob",
@@ -104,11 +100,4 @@ func TestMain(m *testing.M) {
 	dbtest.ExcludeOnCitus(notOnCitus)
 	level.Only(quick)
 	dbtest.Main(m)
-}
-
-func TestQuickTestsExist(t *testing.T) {
-	t.Parallel()
-	listed, err := exec.CommandContext(t.Context(), os.Args[0], "-test.list=.").Output()
-	require.NoError(t, err)
-	require.Subset(t, strings.Fields(string(listed)), quick)
 }

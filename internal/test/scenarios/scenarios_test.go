@@ -25,7 +25,7 @@ func TestGeneratedScenarios(t *testing.T) {
 	playSeeds(t, []uint64{1, 2}, new(coverage))
 }
 
-func TestScripts(t *testing.T) {
+func TestSystemScripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob(*scriptFiles)
 	if err != nil || len(files) == 0 {
