@@ -25,7 +25,7 @@ func (a *apiHandler) Add(routes ...route.Route) {
 		if e := a.endpointOf(&r); r.Handler == nil {
 			a.add(e)
 		} else {
-			a.Handle(a.documentForEndUsers(e, r.Stream), evictable(r.Handler))
+			a.register(a.documentForEndUsers(e, r.Stream), a.withMemory(evictable(r.Handler)))
 		}
 	}
 }

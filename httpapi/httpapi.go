@@ -129,15 +129,17 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), a.purgeEndpoints())
 }
 
-// Handle adds a route that does its own authentication, if any. Its handler finds the memory budget with httpserver.Memory.
-// A request with a body is evictable, so that slow senders cannot occupy the connections that API keys need.
+// Handle adds a route that does its own authentication, if any. A request is evictable until its body is read, so that slow
+// senders cannot occupy the connections that API keys need.
 func (a *apiHandler) Handle(op *huma.Operation, serve http.HandlerFunc) {
-	a.register(op, func(w http.ResponseWriter, r *http.Request) {
-		if r.ContentLength != 0 {
-			defer httpserver.Evictable(r.Context())()
-		}
+	a.register(op, a.withMemory(httpserver.EvictableUntilRead(serve)))
+}
+
+// withMemory lets serve find the memory budget with httpserver.Memory.
+func (a *apiHandler) withMemory(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		serve(w, r.WithContext(httpserver.WithMemory(r.Context(), a.quotas.memory)))
-	})
+	}
 }
 
 // register adds an operation to both the mux and the OpenAPI document, so that the two always agree.

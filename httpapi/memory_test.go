@@ -172,6 +172,42 @@ func TestSlowPublicBodiesCannotOccupyEveryConnection(t *testing.T) {
 	}
 }
 
+// Closing the connection would cancel the request, and mail providers do not repeat a one-click unsubscribe.
+func TestPublicRequestIsNotEvictedAfterItsBodyIsRead(t *testing.T) {
+	t.Parallel()
+	read, finish := make(chan struct{}), make(chan struct{})
+	s := serveOn(t, dbtest.New(t), func(c *standalone.Config) {
+		c.Reports = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = httpserver.ReadSmallBody(w, r)
+			close(read)
+			<-finish
+		})
+	})
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	listener, err := httpserver.Listen(t.Context(), "127.0.0.1:0")
+	require.NoError(t, err)
+	running.Go(func() {
+		_ = httpserver.Run(t.Context(), s.serves, httpserver.Config{Listener: listener, MaxConnections: 1})
+	})
+	first, err := net.Dial("tcp", listener.Addr().String())
+	require.NoError(t, err)
+	defer first.Close()
+	_, err = io.WriteString(first, "POST /reports/generic HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n[]")
+	require.NoError(t, err)
+	<-read
+	second, err := net.Dial("tcp", listener.Addr().String())
+	require.NoError(t, err)
+	defer second.Close()
+	running.Go(func() {
+		_, _ = io.Copy(io.Discard, second) // until it is closed
+		close(finish)
+	})
+	line, err := bufio.NewReader(first).ReadString('\n')
+	require.NoError(t, err)
+	require.Contains(t, line, "200 OK")
+}
+
 // repeated returns about size bytes of elements, in which # stands for a number.
 func repeated(element string, size int) string {
 	var text strings.Builder

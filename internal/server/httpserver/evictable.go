@@ -2,6 +2,8 @@ package httpserver
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net/http"
 )
 
@@ -14,6 +16,33 @@ func Evictable(ctx context.Context) (done func()) {
 			p.in.changed(p.conn, http.StateActive)
 		}
 	}
+}
+
+// EvictableUntilRead makes a request with a body evictable until next has read that body. An eviction after that would cancel
+// work that the sender may not request again.
+func EvictableUntilRead(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength != 0 && r.Body != nil {
+			done := Evictable(r.Context())
+			defer done()
+			r = r.WithContext(r.Context()) // a copy, because the server inspects the original's body
+			r.Body = watchedBody{r.Body, done}
+		}
+		next(w, r)
+	}
+}
+
+type watchedBody struct {
+	io.ReadCloser
+	atEnd func()
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if errors.Is(err, io.EOF) {
+		b.atEnd()
+	}
+	return n, err
 }
 
 // Uncounted exempts the request's connection from the connection limit, and closes it after the response. It is for streams,
