@@ -77,6 +77,7 @@ var quick = []string{
 	"TestEventIsParkedAfterItsAttemptsAndRedrivenUnderItsID",
 	"TestGoneReceiverIsDisabledAndMissesNothing",
 	"TestVerifyWebhookVector",
+	"ExampleVerifyWebhook",
 	// Operations
 	"TestCancelEndsAPendingJobOnce",
 	"TestRedriveStartsAJobOver",
