@@ -144,6 +144,8 @@ func (b *Background) suspended() error {
 
 // WithoutContext calls start for a caller that has no context, unless the pool's hook needs one. It does not block. The hook
 // is first tried on a separate connection, where a panic or a refusal does not harm the pool.
+//
+//nolint:contextcheck // or the linter would report every caller of Client.Wake
 func (b *Background) WithoutContext(start func(ctx context.Context)) {
 	b.mu.Lock()
 	accepted, due := b.accepted, !b.accepted && time.Now().After(b.nextTrial)

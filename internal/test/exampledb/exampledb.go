@@ -19,7 +19,7 @@ import (
 // Empty returns a pool for a new database without tables.
 func Empty(ctx context.Context) (pool *pgxpool.Pool, cleanup func()) {
 	t := &exampleT{}
-	pool, err := pgxpool.New(ctx, dbtest.NewDatabase(t))
+	pool, err := pgxpool.New(ctx, dbtest.NewDatabase(t)) //nolint:contextcheck // the server outlives the example
 	if err != nil {
 		panic(err)
 	}
