@@ -16,14 +16,18 @@ import (
 
 const printSQL = `package main
 
-import "github.com/notifyq/notifyq/migrate"
+import (
+	"fmt"
+
+	"github.com/notifyq/notifyq/migrate"
+)
 
 func main() {
 	script, err := migrate.SQL("")
 	if err != nil {
 		panic(err)
 	}
-	print(script)
+	fmt.Print(script)
 }`
 
 // Git can convert line endings on checkout, also in an application's vendor directory. The test builds a program that
