@@ -10,14 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemLongOutageLosesNothing(t *testing.T) {
-	sizes := []int{3}
+	length, sizes := testlevel.Size(2*time.Hour, 14*time.Hour), []int{3}
 	if *simFull {
-		sizes = []int{1, 3, 100, 10_000}
+		length, sizes = 14*time.Hour, []int{1, 3, 100, 10_000}
 	}
-	checkOutages(t, 14*time.Hour, sizes...)
+	checkOutages(t, length, sizes...)
 }
 
 func TestSystemLargeBacklogSurvivesAnOutage(t *testing.T) { checkOutages(t, 20*time.Minute, 10_000) }

@@ -18,11 +18,7 @@ func TestMain(m *testing.M) {
 
 func TestSystemGeneratedDays(t *testing.T) {
 	t.Parallel()
-	if testlevel.Release() {
-		simulateDays(t, 1, 300)
-	} else {
-		simulateDays(t, 1, 60)
-	}
+	simulateDays(t, 1, testlevel.Size(60, 300))
 }
 
 // Throttling in fleets of slow workers, invoices behind a broken campaign, hangs with two slots or a shared rate,

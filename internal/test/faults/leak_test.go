@@ -13,14 +13,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/faultproxy"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 // No process is restarted here, so leaks accumulate: goroutines, files or connections over hundreds of reconnections, and memory
 // over 20,000 jobs, their failing webhooks and 1,000 clients that disconnect mid-request.
 func TestSystemNeitherWorkNorReconnectingLeaks(t *testing.T) {
 	begin(t)
-	const warmUp = 4000
-	s := assembled(t, config{Jobs: warmUp + 20_000, For: 12 * time.Second, Settle: 3 * time.Minute})
+	scale := level.Size(1, 5)
+	warmUp := 800 * scale
+	s := assembled(t, config{Jobs: warmUp + 4000*scale, For: time.Duration(scale) * 2400 * time.Millisecond, Settle: 3 * time.Minute})
 	onlyWorkers(t, s)
 	s.callers.library = nil
 	jobs := s.callers.wanted
@@ -33,9 +35,9 @@ func TestSystemNeitherWorkNorReconnectingLeaks(t *testing.T) {
 	letBe := s.receiver.temper.take(failing)
 	var cutting sync.WaitGroup
 	for _, p := range s.processes() {
-		cutting.Go(func() { cutRepeatedly(t.Context(), p.link, 200) })
+		cutting.Go(func() { cutRepeatedly(t.Context(), p.link, 40*scale) })
 	}
-	cutting.Go(func() { s.callers.leave(t.Context(), 1000) })
+	cutting.Go(func() { s.callers.leave(t.Context(), 200*scale) })
 	s.callers.work(t.Context())
 	cutting.Wait()
 	letBe()

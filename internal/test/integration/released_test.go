@@ -3,9 +3,7 @@ package integration
 import (
 	"context"
 	"fmt"
-	"maps"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,14 +20,6 @@ import (
 )
 
 const releasedDir = "../../../testdata/released/"
-
-// The system tier checks every release, also with much older data.
-func TestReleasedDataIsMigratedAndDelivered(t *testing.T) {
-	t.Parallel()
-	schemas := releasedSchemas(t)
-	latest := slices.MaxFunc(slices.Collect(maps.Keys(schemas)), func(a, b string) int { return schemas[a] - schemas[b] })
-	migrateAndDeliver(t, latest, schemas[latest], time.Hour)
-}
 
 // migrateAndDeliver checks that a release's data survives migration unchanged and is delivered, when it has the given age.
 func migrateAndDeliver(t *testing.T, name string, version int, age time.Duration) {

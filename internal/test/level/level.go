@@ -42,6 +42,14 @@ func Release() bool {
 	}
 }
 
+// Size returns usual, or full for a release.
+func Size[T any](usual, full T) T {
+	if Release() {
+		return full
+	}
+	return usual
+}
+
 func chosen() bool {
 	if !flag.Parsed() {
 		flag.Parse()
