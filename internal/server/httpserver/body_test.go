@@ -72,9 +72,10 @@ func TestOnlyReadBodyReadsRequests(t *testing.T) {
 	}))
 	require.ElementsMatch(t, []string{
 		"internal/server/httpserver/body.go ReadBodyStart",
-		"internal/server/httpserver/layers.go withPromptEnd", // it discards the bytes
-		"console/request.go form",                            // 64 KiB, within the memory that ServePage reserves
-		"internal/server/signin/signin.go signIn",            // as small as ReadSmallBody allows
+		"internal/server/httpserver/evictable.go EvictableUntilRead", // wraps the body without reading it
+		"internal/server/httpserver/layers.go withPromptEnd",         // it discards the bytes
+		"console/request.go form",                                    // 64 KiB, within the memory that ServePage reserves
+		"internal/server/signin/signin.go signIn",                    // as small as ReadSmallBody allows
 	}, readers, "use httpserver.ReadBody with a part of httpserver.Memory")
 }
 
