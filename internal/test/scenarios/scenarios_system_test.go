@@ -20,7 +20,7 @@ var chosenSeeds = []uint64{
 const releaseSeeds = 500
 
 var (
-	firstSeed = flag.Uint64("scenarios.seed", 1, "the first of consecutive seeds")
+	firstSeed = flag.Uint64("scenarios.seed", 0, "play this seed, or start consecutive seeds with it")
 	seedCount = flag.Uint64("scenarios.count", 0, "play this many consecutive seeds instead of the chosen ones")
 )
 
@@ -29,10 +29,13 @@ func TestSystemGeneratedScenarios(t *testing.T) {
 	if level.Release() {
 		count = cmp.Or(count, releaseSeeds)
 	}
+	if *firstSeed > 0 {
+		count = max(count, 1)
+	}
 	if count > 0 {
 		seeds = nil
 		for i := range count {
-			seeds = append(seeds, *firstSeed+i)
+			seeds = append(seeds, max(*firstSeed, 1)+i)
 		}
 	}
 	var covered coverage
