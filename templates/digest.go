@@ -56,7 +56,7 @@ func (l *library) addCombined(funcs template.FuncMap) error {
 		if err != nil {
 			return err
 		}
-		if l.files[name], err = compile(name, own, l.layouts[key], funcs); err != nil {
+		if l.files[name], err = l.compile(name, own, l.layouts[key], funcs); err != nil {
 			return err
 		}
 	}

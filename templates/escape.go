@@ -95,6 +95,7 @@ func mark(source string, value any) (string, error) {
 
 // output collects one part, and escapes each value for the place at which it is printed.
 type output struct {
+	job  *job
 	part string
 	file *file
 	left *int // of maxRenderedBytes
@@ -107,7 +108,8 @@ type output struct {
 }
 
 func (o *output) Write(p []byte) (int, error) {
-	before := len(o.text)
+	before, written := len(o.text), len(p)
+	p = o.job.takeNotes(p)
 	if value, ok := bytes.CutPrefix(p, []byte(valueMark)); !ok || o.part == "html" {
 		o.literal(p)
 	} else {
@@ -119,7 +121,7 @@ func (o *output) Write(p []byte) (int, error) {
 	if *o.left -= len(o.text) - before; *o.left < 0 {
 		return 0, errTooLarge
 	}
-	return len(p), nil
+	return written, nil
 }
 
 func (o *output) literal(p []byte) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	htmltemplate "html/template"
 	"io"
 	"io/fs"
 	"maps"
@@ -36,11 +35,14 @@ var defaultMarkup = map[string]markup{"email": plain, "sms": plain, "push": plai
 type library struct {
 	sources map[string]string // by path
 	locale  string
+	schemes []string // Config.URLSchemes
 	// files and layouts are keyed by directory and lowercase stem, as in "mention/email.de".
 	files   map[string]*file
 	layouts map[string]trees
 	names   map[string]bool
-	cache   cache
+	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
+	warnings []string
+	cache    cache
 }
 
 // file is a template for one channel and locale.
@@ -91,7 +93,7 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 }
 
 func load(cfg Config, sources map[string]string) (*library, error) {
-	l := &library{sources: sources, locale: cfg.Locale, files: map[string]*file{}, layouts: map[string]trees{}, names: map[string]bool{}}
+	l := &library{sources: sources, locale: cfg.Locale, schemes: cfg.URLSchemes, files: map[string]*file{}, layouts: map[string]trees{}, names: map[string]bool{}}
 	funcs, err := functions(cfg.Funcs)
 	if err != nil {
 		return nil, err
@@ -122,7 +124,7 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 		return nil, errors.New("found no templates, such as welcome/email.tmpl")
 	}
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
-		if l.files[key], err = compile(paths[key], parsed[key], l.layoutOf(key), funcs); err != nil {
+		if l.files[key], err = l.compile(paths[key], parsed[key], l.layoutOf(key), funcs); err != nil {
 			return nil, err
 		}
 	}
@@ -200,14 +202,16 @@ func (l *library) find(name string, channel notifyq.Channel, locale string) (*fi
 }
 
 // compile turns the definitions of the named file into its parts.
-func compile(name string, own, shared trees, funcs template.FuncMap) (f *file, err error) {
+func (l *library) compile(name string, own, shared trees, funcs template.FuncMap) (f *file, err error) {
 	base := baseOf(path.Base(name))
 	if outside := own[name]; outside != nil {
 		part := "text"
 		if base == "inbox" {
 			part = "body"
 		}
-		if own["text"] != nil || own["body"] != nil || own["html"] != nil {
+		if own["subject"] != nil && own["html"] == nil && isHTML(outside) {
+			part = "html"
+		} else if own["text"] != nil || own["body"] != nil || own["html"] != nil {
 			return nil, fmt.Errorf("%s: has text outside its definitions", location(outside, outside.Root))
 		}
 		own[part] = outside
@@ -227,14 +231,14 @@ func compile(name string, own, shared trees, funcs template.FuncMap) (f *file, e
 		if own[part] == nil {
 			continue
 		}
-		if f.bare[part], err = build(part, all, funcs); err != nil {
+		if f.bare[part], err = l.build(part, all, funcs); err != nil {
 			return nil, err
 		}
 		f.parts[part] = f.bare[part]
 		if f.mail && shared[part] != nil {
 			wrapped := maps.Clone(all)
 			wrapped[part], wrapped["content"] = shared[part], own[part]
-			if f.parts[part], err = build(part, wrapped, funcs); err != nil {
+			if f.parts[part], err = l.build(part, wrapped, funcs); err != nil {
 				return nil, err
 			}
 		}
@@ -295,34 +299,29 @@ func location(tree *parse.Tree, node parse.Node) string {
 }
 
 // build returns the template for one part. It copies the definitions, because each part rewrites them differently.
-func build(part string, all trees, funcs template.FuncMap) (executor, error) {
-	plainSet := template.New("").Option("missingkey=error").Funcs(textFunctions).Funcs(funcs)
-	htmlSet := htmltemplate.New("").Option("missingkey=error").Funcs(funcs)
+func (l *library) build(part string, all trees, funcs template.FuncMap) (executor, error) {
+	copies := make(trees, len(all))
 	for name, tree := range all {
-		tree = tree.Copy()
+		copies[name] = tree.Copy()
 		if name == "content" {
-			trim(tree.Root.Nodes)
+			trim(copies[name].Root.Nodes)
 		}
-		walk(tree.Root, func(node parse.Node) { guard(part, node) })
-		var err error
-		if part == "html" {
-			_, err = htmlSet.AddParseTree(name, tree)
-		} else {
-			_, err = plainSet.AddParseTree(name, tree)
-		}
+		walk(copies[name].Root, func(node parse.Node) { guard(part, node) })
+	}
+	if part == "html" {
+		t, err := buildHTML(copies, funcs, l.schemes)
 		if err != nil {
+			return nil, fmt.Errorf("%s: %w", all[part].ParseName, err)
+		}
+		return t, nil
+	}
+	set := template.New("").Option("missingkey=error").Funcs(textFunctions).Funcs(funcs)
+	for name, tree := range copies {
+		if _, err := set.AddParseTree(name, tree); err != nil {
 			return nil, err
 		}
 	}
-	if part != "html" {
-		return plainSet.Lookup(part), nil
-	}
-	// html/template analyzes a template on its first run. Errors that the missing data causes have another type.
-	t := htmlSet.Lookup(part)
-	if err, broken := errors.AsType[*htmltemplate.Error](t.Execute(io.Discard, &view{job: &job{}})); broken {
-		return nil, fmt.Errorf("%s: %w", all[part].ParseName, err)
-	}
-	return t, nil
+	return set.Lookup(part), nil
 }
 
 func trim(nodes []parse.Node) {

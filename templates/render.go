@@ -57,6 +57,8 @@ type job struct {
 	zone    string
 	link    link
 
+	notes []note
+
 	// What the templates have read.
 	usedUser, usedZone, usedLink, usedItems bool
 }
@@ -149,7 +151,7 @@ func (f *file) render(parts map[string]executor, v *view) (members, error) {
 		if parts[part] == nil {
 			continue
 		}
-		out := &output{part: part, file: f, left: &left}
+		out := &output{job: v.job, part: part, file: f, left: &left}
 		if err := parts[part].Execute(out, v); err != nil {
 			return nil, describe(f, err)
 		}
@@ -161,6 +163,8 @@ func (f *file) render(parts map[string]executor, v *view) (members, error) {
 				return nil, fmt.Errorf(`%s: "json" %w`, f.path, err)
 			}
 			rendered = extra.with(rendered)
+		case part == "html":
+			rendered[part] = quote(finishHTML(s))
 		case part == "subject":
 			rendered[part] = quote(shorten(oneLine(s), maxSubjectBytes))
 		case part == "title":

@@ -37,6 +37,9 @@ type Config struct {
 	FS fs.FS
 	// Locale is tried after a job's own locale, and before the files that name no locale.
 	Locale string
+	// URLSchemes lists the schemes, such as "shop", that a variable may give a link in HTML. These are always allowed: http,
+	// https, mailto, tel, sms, cid and webcal.
+	URLSchemes []string
 	// Funcs adds functions, as in text/template. Their results must depend only on their arguments.
 	Funcs map[string]any
 	// Reload picks up changed files, for development. While a file is broken, nothing is rendered.

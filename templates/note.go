@@ -1,0 +1,51 @@
+package templates
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/hex"
+	"math/big"
+	"slices"
+)
+
+// A note reports a fault that does not stop rendering. Template functions cannot reach their job, so they print their notes,
+// and output takes them out again. A note never contains a variable's value.
+type note struct {
+	text string
+	// refused makes scheduling fail. A worker still sends the job, which an earlier release may have accepted.
+	refused bool
+}
+
+// noteMark surrounds a printed note. It has only digits, so that neither escaping nor a change of case alters it.
+var noteMark = new(big.Int).SetBytes([]byte(rand.Text())).String()
+
+// String returns n as a function prints it.
+func (n note) String() string {
+	kind := "w"
+	if n.refused {
+		kind = "r"
+	}
+	return noteMark + hex.EncodeToString([]byte(kind+n.text)) + noteMark
+}
+
+func (j *job) add(n note) {
+	if !slices.Contains(j.notes, n) {
+		j.notes = append(j.notes, n)
+	}
+}
+
+// takeNotes returns p without its notes, which it adds to the job.
+func (j *job) takeNotes(p []byte) []byte {
+	if !bytes.Contains(p, []byte(noteMark)) {
+		return p
+	}
+	var rest []byte
+	for i, piece := range bytes.Split(p, []byte(noteMark)) {
+		if decoded, err := hex.AppendDecode(nil, piece); i%2 == 1 && err == nil && len(decoded) > 0 {
+			j.add(note{text: string(decoded[1:]), refused: decoded[0] == 'r'})
+		} else {
+			rest = append(rest, piece...)
+		}
+	}
+	return rest
+}
