@@ -25,10 +25,16 @@ require (
 	golang.org/x/net v0.62.0
 )
 
-// recipients.
+// recipients, and languages.
 require (
 	github.com/nyaruka/phonenumbers v1.8.1
 	golang.org/x/text v0.43.0
+)
+
+// templates: amounts and the names of months in each language.
+require (
+	github.com/bojanz/currency v1.5.1
+	github.com/goodsign/monday v1.0.2
 )
 
 // notifyq: terminal detection.
@@ -85,6 +91,7 @@ require (
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/cenkalti/backoff/v4 v4.3.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/cockroachdb/apd/v3 v3.2.3 // indirect
 	github.com/containerd/errdefs v1.0.0 // indirect
 	github.com/containerd/errdefs/pkg v0.3.0 // indirect
 	github.com/containerd/log v0.1.0 // indirect

@@ -1,0 +1,189 @@
+package locale
+
+import (
+	"cmp"
+	"embed"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/big"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"unicode"
+)
+
+const maxTextBytes = 500
+
+var (
+	//go:embed messages.*.json
+	shipped     embed.FS
+	fileName    = regexp.MustCompile(`^messages\.([\w-]{1,64})\.json$`)
+	placeholder = regexp.MustCompile(`\{[^{}]*\}`)
+)
+
+// Catalogue holds our own words in each language. A nil *Catalogue is the built-in one.
+type Catalogue struct {
+	languages map[string]map[string]entry // by normalized tag and key
+}
+
+// entry maps plural forms to texts. A plain text is the form "other".
+type entry map[string]string
+
+func (e *entry) UnmarshalJSON(data []byte) error {
+	if data[0] == '"' {
+		data = fmt.Appendf(nil, `{"other":%s}`, data)
+	}
+	if json.Unmarshal(data, (*map[string]string)(e)) != nil {
+		*e = nil // check reports it, and the file's other entries are kept
+	}
+	return nil
+}
+
+var builtIn = sync.OnceValue(func() *Catalogue {
+	c := &Catalogue{map[string]map[string]entry{}}
+	files, _ := shipped.ReadDir(".")
+	for _, f := range files {
+		var entries map[string]entry
+		data, _ := shipped.ReadFile(f.Name())
+		_ = json.Unmarshal(data, &entries) // a test checks these files
+		c.languages[fileName.FindStringSubmatch(f.Name())[1]] = entries
+	}
+	return c
+})
+
+// IsCatalogue reports whether a path in the templates directory is a catalogue file: top-level messages.LOCALE.json.
+func IsCatalogue(path string) bool { return fileName.MatchString(path) }
+
+// Load adds the application's files (path to content) to the built-in ones. A file overrides single keys, or adds a
+// language. Version 0.4.0 ignored such files, so a broken file or entry is only skipped, and listed in problems.
+func Load(files map[string]string) (c *Catalogue, problems []string) {
+	c = &Catalogue{maps.Clone(builtIn().languages)}
+	for _, path := range slices.Sorted(maps.Keys(files)) {
+		var entries map[string]entry
+		tag := normalize(strings.TrimSuffix(strings.TrimPrefix(path, "messages."), ".json"))
+		if t, _ := Parse(tag); t.IsRoot() {
+			problems = append(problems, path+": must be named after a language, such as messages.de-CH.json")
+		} else if err := json.Unmarshal([]byte(files[path]), &entries); err != nil {
+			problems = append(problems, path+": must be a JSON object of keys and texts")
+		}
+		merged := map[string]entry{}
+		maps.Copy(merged, c.languages[tag])
+		for _, key := range slices.Sorted(maps.Keys(entries)) {
+			if rule := entries[key].check(keyOf(key)); rule != "" {
+				problems = append(problems, fmt.Sprintf("%s: %.100q %s", path, key, rule))
+				continue
+			}
+			merged[keyOf(key)], c.languages[tag] = entries[key], merged
+		}
+	}
+	return c, problems
+}
+
+// keyOf ignores the case of a channel, as file names do.
+func keyOf(key string) string {
+	if strings.HasPrefix(key, "channel.") {
+		return normalize(key)
+	}
+	return key
+}
+
+// check returns the rule that an entry breaks, or "".
+func (e entry) check(key string) string {
+	english := builtIn().languages["en"][key]
+	if english == nil && !strings.HasPrefix(key, "category.") && !strings.HasPrefix(key, "channel.") {
+		return "is not a key of the catalogue"
+	} else if e["other"] == "" {
+		return `must be a text, or an object of plural forms that includes "other"`
+	}
+	for _, form := range slices.Sorted(maps.Keys(e)) {
+		text := e[form]
+		switch {
+		case !slices.Contains(formNames, form), form != "other" && len(english) < 2:
+			return fmt.Sprintf("has no plural form %.20q", form)
+		case text == "" || len(text) > maxTextBytes || strings.ContainsFunc(text, unicode.IsControl):
+			return fmt.Sprintf("must be one line of 1 to %d bytes", maxTextBytes)
+		case strings.Contains(english["other"], "{link}") && !strings.Contains(text, "{link}"):
+			return "must contain {link}"
+		}
+		for _, name := range placeholder.FindAllString(text, -1) {
+			if !strings.Contains(english["other"], name) {
+				return "has no placeholder " + name
+			}
+		}
+	}
+	return ""
+}
+
+// Has reports whether the catalogue has words that a reader of the language understands.
+func (c *Catalogue) Has(language string) bool {
+	return Nearest(language, slices.Collect(maps.Keys(cmp.Or(c, builtIn()).languages))) >= 0
+}
+
+// Words is the catalogue in one language. The zero value is the built-in English.
+type Words struct {
+	catalogue *Catalogue
+	tags      []string // the language and its fallbacks, without English
+}
+
+// In returns the words in the first of the wanted languages that the catalogue has, or else English. Missing keys fall
+// back to the parent language, then English.
+func (c *Catalogue) In(wanted ...string) Words {
+	w, rest := Words{catalogue: c}, slices.Collect(maps.Keys(cmp.Or(c, builtIn()).languages))
+	for _, tag := range wanted {
+		for i := Nearest(tag, rest); i >= 0; i = Nearest(tag, rest) {
+			if w.tags = append(w.tags, rest[i]); !strings.Contains(rest[i], "-") {
+				break
+			}
+			rest[i] = ""
+		}
+		if w.tags != nil {
+			break
+		}
+	}
+	return w
+}
+
+func (w Words) find(key string) (e entry, tag string) {
+	for _, tag = range append(slices.Clip(w.tags), "en") {
+		if e = cmp.Or(w.catalogue, builtIn()).languages[tag][keyOf(key)]; e != nil {
+			break
+		}
+	}
+	return e, tag
+}
+
+// Count returns a key's text in the plural form for n, which replaces {count}.
+func (w Words) Count(key string, n int) string {
+	e, tag := w.find(key)
+	t, _ := Parse(tag)
+	return strings.ReplaceAll(cmp.Or(e[Form(t, big.NewRat(int64(n), 1))], e["other"]), "{count}", strconv.Itoa(n))
+}
+
+// Text returns a key's text, or "" if there is none. Each pair is a placeholder's name, without braces, and its value.
+func (w Words) Text(key string, pairs ...string) string {
+	e, _ := w.find(key)
+	pairs = slices.Clone(pairs)
+	for i := 0; i < len(pairs); i += 2 {
+		pairs[i] = "{" + pairs[i] + "}"
+	}
+	return strings.NewReplacer(pairs...).Replace(e["other"])
+}
+
+// Source is embedded in templates.Set. It exports no field or method, so it is invisible to users.
+type Source struct{ current func() (*Catalogue, string) }
+
+// NewSource returns a Source whose catalogue and default locale may change, when templates are reloaded.
+func NewSource(current func() (c *Catalogue, defaultLocale string)) Source { return Source{current} }
+
+func (s *Source) source() *Source { return s }
+
+// Of returns the current catalogue and default locale of a *templates.Set, which must not be nil.
+func Of(holder interface{ source() *Source }) (*Catalogue, string) {
+	if s := holder.source(); s.current != nil {
+		return s.current()
+	}
+	return nil, ""
+}

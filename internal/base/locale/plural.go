@@ -1,0 +1,54 @@
+package locale
+
+import (
+	"math/big"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/text/feature/plural"
+	"golang.org/x/text/language"
+)
+
+// formNames is indexed by plural.Form.
+var formNames = []string{"other", "zero", "one", "two", "few", "many"}
+
+// Form returns the name of the CLDR plural form of n, such as "few". The sign and trailing zeros do not matter.
+func Form(t language.Tag, n *big.Rat) string {
+	places, _ := n.FloatPrec()
+	whole, fraction, _ := strings.Cut(strings.TrimPrefix(n.FloatString(places), "-"), ".")
+	return form(t, operand(whole), min(places, 9), operand(fraction))
+}
+
+// operand keeps the last digits, which are all that the rules read, and keeps a large number large.
+func operand(digits string) int {
+	if digits = strings.TrimLeft(digits, "0"); len(digits) > 8 {
+		digits = "1" + digits[len(digits)-7:]
+	}
+	n, _ := strconv.Atoi(digits) // 0 if there are none
+	return n
+}
+
+// form adds to x/text's CLDR 32 the later changes that add or remove a form, because they move the others in a list.
+func form(t language.Tag, whole, places, fraction int) string {
+	name := formNames[plural.Cardinal.MatchPlural(t, whole, places, places, fraction, fraction)]
+	base, _, _ := t.Raw()
+	switch code := base.String(); {
+	case slices.Contains([]string{"ca", "es", "fr", "it", "pt"}, code) && places == 0 && whole > 0 && whole%1e6 == 0:
+		return "many"
+	case code == "mt" && places == 0 && whole == 2:
+		return "two"
+	case code == "he" && name == "many":
+		return "other"
+	}
+	return name
+}
+
+// Forms returns the names of a language's plural forms, in CLDR's order.
+func Forms(t language.Tag) []string {
+	used := []string{"other", form(t, 1, 1, 5)}
+	for _, n := range []int{0, 1, 2, 3, 6, 7, 11, 20, 1e6} {
+		used = append(used, form(t, n, 0, 0))
+	}
+	return slices.DeleteFunc(slices.Concat(formNames[1:], formNames[:1]), func(name string) bool { return !slices.Contains(used, name) })
+}
