@@ -2,14 +2,17 @@ package size
 
 import (
 	"regexp"
+	"slices"
 	"strings"
+	"sync"
+	"unicode"
 	"unicode/utf8"
 )
 
 // Markup is the syntax of a text.
 type Markup string
 
-// The markups. Markdown is either of Telegram's two versions.
+// The markups. Markdown covers both of Telegram's versions.
 const (
 	Plain        Markup = "plain"
 	SlackMarkup  Markup = "slack"
@@ -17,32 +20,145 @@ const (
 	Markdown     Markup = "markdown"
 )
 
-var link = regexp.MustCompile(`(?i)(?:[a-z]+://|www\.|mailto:|[\w.+-]+@\w)[!-~]+`)
+func lazy(pattern string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
+}
+
+const (
+	// unspaced are the scripts in which no space follows a link. They continue a link only as a short part of its path or query.
+	unspaced = `\p{Han}\p{Hiragana}\p{Katakana}\p{Thai}\p{Lao}\p{Khmer}\p{Myanmar}ー`
+	letter   = `(?:[^\PL` + unspaced + `]|[\pM\d])`
+
+	entity       = `&#?\w{1,10};`
+	tagEnd       = `(?:"[^"]*"?|'[^']*'?|[^>"'])*>?`
+	markdownLink = `!?\[(?P<label>(?:\\.|[^\]])*)(?:\](?:\((?P<url>(?:\\.|[^)])*)\)?)?|$)`
+)
+
+var (
+	// linkEnd matches a link from its first distinctive characters on. In Markdown, any punctuation may follow a backslash.
+	linkEnd = lazy(`(?::(?:\\?/){2}|\b(?i:www\\?\.|(?:mailto|tel|sms)\\?:)|\.[a-z]{2,12}\\?/)` +
+		`(?:[/=#_][` + unspaced + `]{1,40}|[!#-;=?-~–]|` + letter + `)+` +
+		`|` + letter + `\\?@(?:(?:` + letter + `|\\?-){1,63}\\?\.)+` + letter + `+`)
+	linkStart = lazy(`(?:` + letter + `|[-+.%_\\])*$`)
+	tokens    = map[Markup]func() *regexp.Regexp{
+		SlackMarkup:  lazy(`^(?:` + entity + `|<(?:[!@#]|[a-z]{1,32}:)[^<>]*>?)`),
+		TelegramHTML: lazy(`^(?:` + entity + `|</?[a-zA-Z]` + tagEnd + `)`),
+		Markdown:     lazy(`(?s)^(?:\\.|` + markdownLink + "|```|`" + `|\*\*?|__?|~~?|\|\|)`),
+	}
+)
+
+// links returns the start and end of the first n links in s, or of all if n is negative.
+func links(s string, n int) [][]int {
+	all := linkEnd().FindAllStringIndex(s, n)
+	for _, at := range all {
+		at[0] -= len(linkStart().FindString(s[max(at[0]-100, 0):at[0]]))
+	}
+	return all
+}
 
 // IsLink reports whether s, without surrounding space, is one link and nothing else.
 func IsLink(s string) bool {
 	s = strings.TrimSpace(s)
-	return s != "" && link.FindString(s) == s
+	return !strings.ContainsAny(s, " \n") && slices.EqualFunc(links(s, 1), [][]int{{0, len(s)}}, slices.Equal)
 }
 
 // Cut returns s if it has at most n runes. Otherwise it returns a prefix followed by ellipsis, with at most n runes in all, or
-// only ellipsis if nothing else fits.
+// only ellipsis if nothing else fits. It never splits a link, a user-perceived character or an element of the markup, and closes the
+// tags and spans that stay open. s and ellipsis must be written in that markup. A larger n never gives a shorter result.
 func Cut(s string, n int, m Markup, ellipsis string) string {
-	if utf8.RuneCountInString(s) <= n {
-		return s
-	}
-	end := len(string([]rune(s)[:max(0, n-utf8.RuneCountInString(ellipsis))]))
-	end = min(end, len(s))
-	for _, at := range link.FindAllStringIndex(s, -1) {
-		if at[0] < end && end <= at[1] {
-			end = at[0]
+	const lookahead = 300 // runes in which a link becomes recognizable
+	head, runes := s, 0
+	for i := range s {
+		if runes++; runes-lookahead > max(n, 0) {
+			head = s[:i]
+			break
 		}
 	}
-	if i := strings.LastIndexAny(s[:end], "&<"); m != Plain && i >= 0 && !strings.ContainsAny(s[i:end], ";> ") {
-		end = i
+	if runes <= max(n, 0) {
+		return s
 	}
-	if m == Markdown {
-		return strings.TrimRight(s[:end], `\`) + ellipsis
+	var open []string // what closes the open tags or spans, innermost first
+	kept, keptClosers, closers, ahead := "", "", "", links(head, -1)
+	for i, room := 0, n-utf8.RuneCountInString(ellipsis); room > 0; {
+		depth := len(open)
+		token := nextToken(head[i:], s[i:], m, &open)
+		if len(open) != depth {
+			closers = strings.Join(open, "")
+			if len(ahead) > 0 && ahead[0][1] == i { // a tag does not separate the ellipsis from a link
+				ahead[0][1] += len(token)
+			}
+		}
+		i, room = i+len(token), room-utf8.RuneCountInString(token)
+		for len(ahead) > 0 && ahead[0][1] < i {
+			ahead = ahead[1:]
+		}
+		next, _ := utf8.DecodeRuneInString(s[i:])
+		switch {
+		case len(closers) > room, extends(next), len(ahead) > 0 && ahead[0][0] < i:
+		case len(open) > depth: // the span would be empty
+		case strings.Contains(s[i-1:i]+closers, "___"): // Telegram would close underline before italics
+		default:
+			kept, keptClosers = s[:i], closers
+		}
 	}
-	return s[:end] + ellipsis
+	return kept + keptClosers + ellipsis
+}
+
+// nextToken returns the first indivisible part of head, which is a prefix of s, and updates open.
+func nextToken(head, s string, m Markup, open *[]string) (token string) {
+	if tokens[m] != nil && strings.ContainsAny(head[:1], markupCharacters+"!") {
+		token = tokens[m]().FindString(head)
+	}
+	inner := ""
+	if len(*open) > 0 {
+		inner = (*open)[0]
+	}
+	switch {
+	case token == "", strings.HasPrefix(inner, "`") && token[0] != '\\' && !strings.HasPrefix(token, inner):
+		return firstCharacter(head)
+	case m == TelegramHTML && strings.HasPrefix(token, "</"):
+		*open = (*open)[min(1, len(*open)):]
+	case m == TelegramHTML && token[0] == '<':
+		name := token[1 : len(token)-len(strings.TrimLeftFunc(token[1:], func(r rune) bool { return r > ' ' && r != '>' }))]
+		*open = slices.Insert(*open, 0, "</"+name+">")
+	case m != Markdown || strings.ContainsAny(token[:1], `\![`):
+	case inner != "" && inner != "_" && strings.HasPrefix(token, inner):
+		*open, token = (*open)[1:], inner
+	case slices.Contains(*open, token):
+		*open = (*open)[slices.Index(*open, token)+1:]
+	case strings.Contains(s[len(token):], token): // otherwise it is text, like ~ in the older version
+		*open = slices.Insert(*open, 0, token)
+	}
+	return token
+}
+
+const (
+	markupCharacters = "<&\\[*_~|`"
+	// viramas join the next consonant, and prefixes any next character.
+	viramas  = "\u094d\u09cd\u0acd\u0b4d\u0c4d\u0d4d\u1039\u17d2\u1a60\u1b44\u1bab\ua9c0\uaaf6"
+	prefixes = "\u200d\u0600\u0601\u0602\u0603\u0604\u0605\u06dd\u070f\u0890\u0891\u08e2\u0d4e"
+)
+
+// firstCharacter returns the first grapheme cluster (Unicode Standard Annex 29). In some rare sequences it returns several.
+func firstCharacter(s string) string {
+	var previous rune
+	var afterVirama, halfFlag bool
+	for i, r := range s {
+		flag := unicode.Is(unicode.Regional_Indicator, r)
+		prefixed := strings.ContainsRune(prefixes, previous) || 0x1100 <= previous && previous <= 0x115f || 0xa960 <= previous && previous <= 0xa97c
+		switch {
+		case i == 0, extends(r), previous == '\r' && r == '\n', halfFlag && flag, afterVirama && unicode.IsLetter(r):
+		case prefixed && !strings.ContainsRune(markupCharacters, r): // the ranges are Hangul's leading consonants
+		default:
+			return s[:i]
+		}
+		previous, halfFlag, afterVirama = r, flag && !halfFlag, strings.ContainsRune(viramas, r) || afterVirama && extends(r)
+	}
+	return s
+}
+
+// extends reports whether r belongs to the character before it. The ranges are skin tones, and Hangul's vowels and final consonants.
+func extends(r rune) bool {
+	return r >= 0x300 && (unicode.In(r, unicode.M, unicode.Other_Grapheme_Extend) || strings.ContainsRune("\u200d\u0e33\u0eb3", r) ||
+		0x1f3fb <= r && r <= 0x1f3ff || 0x1160 <= r && r <= 0x11ff || 0xd7b0 <= r && r <= 0xd7fb)
 }

@@ -3,8 +3,10 @@ package size
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"html"
 	"maps"
 	"regexp"
 	"slices"
@@ -36,7 +38,10 @@ const (
 	WebPushBytes       = 3993 // 4,096 after encryption (RFC 8291, 4)
 	SlackCharacters    = 40_000
 	SlackBlocks        = 50
-	TelegramCharacters = 4096 // without markup
+	slackTextObject    = 3000
+	slackMarkdown      = 12_000   // in all markdown blocks together
+	TelegramCharacters = 4096     // code points, without markup
+	telegramBytes      = 32 << 10 // with markup
 	InboxBytes         = 16 << 10
 	GmailClipBytes     = 102_000 // Gmail hides the rest of an HTML body behind a link
 )
@@ -47,7 +52,7 @@ type Excess struct {
 	Field string
 	// Rule is like "must be at most 3000 characters", without the value.
 	Rule string
-	// Texts are the decoded strings that count towards the limit. It is nil if the limit is a number of elements.
+	// Texts are the decoded strings that count towards the limit. It is nil if shortening is no remedy, as with too many blocks.
 	Texts []string
 }
 
@@ -68,43 +73,76 @@ func Check(f Format, payload []byte) []Excess {
 	if p[field] == nil || p[field] == "" {
 		field = "body"
 	}
+	text, _ := p[field].(string)
 	var e excesses
 	switch f {
-	case SMS:
-		e.text(field, p[field], min(TwilioCharacters, SNSCharacters, VonageCharacters), units)
+	case SMS: // Twilio counts an emoji as two characters
+		e.text(field, text, len(utf16.Encode([]rune(text))), min(TwilioCharacters, SNSCharacters, VonageCharacters))
 	case Push:
-		e.push(p)
+		e.push(pick(p, "title", field, "data"), p)
 	case Inbox:
-		item := object{"title": p["title"], "body": p["body"], "url": p["url"]}
-		if encodedBytes(item) > InboxBytes {
-			e = excesses{{"body", fmt.Sprintf("must keep the inbox item within %d bytes", InboxBytes), texts(item)}}
+		if item := pick(p, "title", "body", "url"); encodedBytes(item) > InboxBytes {
+			e.add("body", "must keep the inbox item within %d bytes", InboxBytes, texts(item)...)
 		}
 	case Slack:
-		e.text(field, p[field], SlackCharacters, utf8.RuneCountInString)
-		e.slack("slack", "message", p["slack"])
+		e.slack(field, "slack.text", text)
+		e.slack("slack", "slack", p["slack"])
 	case Telegram:
 		own, _ := p["telegram"].(object)
 		mode, _ := own["parse_mode"].(string)
-		count := func(s string) int { return units(withoutMarkup(s, mode)) }
-		e.text(field, p[field], TelegramCharacters, count)
-		e.text("telegram.text", own["text"], TelegramCharacters, count)
+		override, _ := own["text"].(string)
+		e.telegram(field, text, mode)
+		e.telegram("telegram.text", override, mode)
 	}
 	return e
 }
 
-func (e *excesses) text(field string, value any, limit int, count func(string) int) {
-	if s, _ := value.(string); len(s) > limit && count(s) > limit {
-		*e = append(*e, Excess{field, fmt.Sprintf("must be at most %d characters", limit), []string{s}})
+func (e *excesses) add(field, rule string, limit int, texts ...string) {
+	*e = append(*e, Excess{field, fmt.Sprintf(rule, limit), texts})
+}
+
+func (e *excesses) text(field, text string, length, limit int) {
+	if length > limit {
+		e.add(field, "must be at most %d characters", limit, text)
 	}
 }
 
-// units returns the length of s in UTF-16.
-func units(s string) int { return len(utf16.Encode([]rune(s))) }
+// pick returns the named members that are not empty.
+func pick(p object, names ...string) object {
+	p = maps.Clone(p)
+	maps.DeleteFunc(p, func(name string, value any) bool { return !slices.Contains(names, name) || value == nil || value == "" })
+	return p
+}
 
-func (e *excesses) push(p object) {
-	if encodedBytes(object{"title": p["title"], "body": p["body"], "text": p["text"], "data": p["data"], "fcm": p["fcm"], "apns": p["apns"], "webpush": p["webpush"]})+60 > WebPushBytes {
-		*e = append(*e, Excess{"body", "must keep the push message within 4 KB", texts([]any{p["title"], p["body"], p["text"], p["data"], p["fcm"], p["apns"], p["webpush"]})})
+// push reports at most one excess, for all vendors. A vendor's own member counts in full, even if it replaces a shared one.
+func (e *excesses) push(shared, p object) {
+	const (
+		jobID = len(`,"data":{"notifyq":""}`) + 36
+		aps   = len(`"aps":{"alert":{},"content-available":1},`)
+	)
+	encoded, counted, limit := encodedBytes(shared), []any{shared}, 0
+	measure := func(vendor string, n, most int) {
+		if n+jobID > most {
+			counted, limit = append(counted, p[vendor]), most
+		}
 	}
+	measure("fcm", FCMSize(shared)+FCMSize(p["fcm"]), FCMBytes)
+	measure("apns", encoded+aps+encodedBytes(p["apns"]), APNsBytes)
+	measure("webpush", encoded+encodedBytes(p["webpush"]), WebPushBytes)
+	if limit > 0 {
+		e.add("body", "must keep the push message within %d bytes", limit, texts(counted)...)
+	}
+}
+
+// FCMSize counts the bytes of the names and strings in a decoded JSON value, without the syntax.
+func FCMSize(value any) int {
+	text, _ := value.(string)
+	members, _ := value.(object)
+	sum := len(text)
+	for name, inner := range members {
+		sum += len(name) + FCMSize(inner)
+	}
+	return sum
 }
 
 func encodedBytes(value any) int {
@@ -132,46 +170,102 @@ func texts(value any) (all []string) {
 	return all
 }
 
+// slackLimits are Block Kit's limits. A key is an object's type, or else its name, followed by a member. With [], the limit is
+// the number of elements. Slack counts the text as it is sent, so &amp; is five characters.
 var slackLimits = map[string]int{
-	"message.text": SlackCharacters, "message.blocks[]": SlackBlocks, "section.text": 3000, "section.fields": 2000, "header.text": 150,
-	"button.text": 75, "context.elements": 3000, "markdown.text": 12_000, "image.alt_text": 2000,
+	"slack.text": SlackCharacters, "slack.markdown_text": slackMarkdown, "slack.blocks[]": SlackBlocks, "slack.attachments[]": 100,
+	"attachments.blocks[]": SlackBlocks, "attachments.footer": 300, "header.text": 150, "actions.elements[]": 25,
+	"section.fields": 2000, "section.fields[]": 10, "context.elements[]": 10, "table.rows[]": 100, "carousel.elements[]": 10,
+	"image.alt_text": 2000, "image.title": 2000, "image.image_url": 3000, "input.label": 2000, "input.hint": 2000,
+	"video.title": 199, "video.description": 199, "video.author_name": 49, "card.title": 150, "card.subtitle": 150, "card.body": 200,
+	"button.text": 75, "button.accessibility_label": 75, "button.value": 2000, "button.url": 3000, "workflow_button.text": 75,
+	"confirm.title": 100, "confirm.text": 300, "confirm.confirm": 30, "confirm.deny": 30, "options.text": 75, "options.description": 75,
+	"initial_option.text": 75, "initial_options.text": 75, "option_groups.label": 75, "static_select.options[]": 100,
 }
 
+// slack checks the value at a path. key is its key in slackLimits.
 func (e *excesses) slack(path, key string, value any) {
 	switch value := value.(type) {
 	case string:
-		if limit := slackLimits[key]; limit > 0 {
-			e.text(path, value, limit, utf8.RuneCountInString)
+		limit, length := slackLimits[key], utf8.RuneCountInString(value)
+		if key == "button.value" && length > limit { // the app would not understand a shortened one
+			e.add(path, "must be at most %d characters", limit)
+		} else if limit > 0 {
+			e.text(path, value, length, limit)
 		}
 	case []any:
 		if limit := slackLimits[key+"[]"]; limit > 0 && len(value) > limit {
-			*e = append(*e, Excess{Field: path, Rule: fmt.Sprintf("must have at most %d elements", limit)})
+			e.add(path, "must have at most %d elements", limit)
 		}
+		var markdown []string
 		for i, element := range value {
 			e.slack(fmt.Sprintf("%s[%d]", path, i), key, element)
+			if block, _ := element.(object); block["type"] == "markdown" {
+				markdown = append(markdown, texts(block["text"])...)
+			}
+		}
+		if utf8.RuneCountInString(strings.Join(markdown, "")) > slackMarkdown {
+			e.add(path, "must have at most %d characters in markdown blocks", slackMarkdown, markdown...)
 		}
 	case object:
 		kind, _ := value["type"].(string)
-		if kind == "mrkdwn" || kind == "plain_text" {
-			e.slack(path+".text", key, value["text"])
+		if text, _ := value["text"].(string); kind == "mrkdwn" || kind == "plain_text" {
+			e.text(path+".text", text, utf8.RuneCountInString(text), cmp.Or(slackLimits[key], slackTextObject))
 			return
 		}
-		if kind == "" {
-			kind = key
-		}
+		kind = cmp.Or(kind, key[strings.LastIndexByte(key, '.')+1:])
 		for _, name := range slices.Sorted(maps.Keys(value)) {
 			e.slack(path+"."+name, kind+"."+name, value[name])
 		}
 	}
 }
 
-var tags = regexp.MustCompile(`<[^>]*>|(&)#?\w+;`)
+func (e *excesses) telegram(field, text, mode string) {
+	if len(text) > telegramBytes {
+		e.add(field, "must be at most %d bytes with its markup", telegramBytes, text)
+	} else if len(text) > TelegramCharacters {
+		e.text(field, text, utf8.RuneCountInString(TelegramText(text, mode, false)), TelegramCharacters)
+	}
+}
 
-func withoutMarkup(s, mode string) string {
-	if strings.EqualFold(mode, "html") {
-		return tags.ReplaceAllString(s, "$1")
+var (
+	// telegramMarkup matches each parse_mode's markup. Of a match, "text" is shown as it is, and "label" is parsed again.
+	telegramMarkup = map[string]func() *regexp.Regexp{
+		"html":       lazy(`(?is)<a\s+href=["']?(?P<url>[^"'\s>]*)[^>]*>(?P<label>.*?)</a>|</?[a-z]` + tagEnd),
+		"markdownv2": lazy(`(?s)(?P<text>\\.)|` + markdownLink + "|`(?:``)?(?P<text>(?:\\\\.|[^`])*)`(?:``)?|[*_~|]"),
+		"markdown": lazy("(?s)\\\\(?P<text>[*_`[])|```(?P<text>.*?)```|`(?P<text>.*?)`|" +
+			`\*(?P<text>.*?)\*|_(?P<text>.*?)_|\[(?P<text>[^\]]*)\](?:\((?P<url>.*?)\))?`),
+	}
+	telegramEntity = lazy(`&(?:lt|gt|amp|quot|#\d+|#x[[:xdigit:]]+);`)
+	telegramEscape = lazy(`\\([\x01-~])`)
+)
+
+// TelegramText returns the text that Telegram shows for s in a parse_mode. With urls, each link's address follows its label.
+func TelegramText(s, mode string, urls bool) string {
+	mode = strings.ToLower(mode)
+	if telegramMarkup[mode] == nil {
+		return s
+	}
+	switch s = strip(s, telegramMarkup[mode](), urls); mode {
+	case "html":
+		return telegramEntity().ReplaceAllStringFunc(s, html.UnescapeString)
+	case "markdownv2":
+		return telegramEscape().ReplaceAllString(s, "$1")
 	}
 	return s
+}
+
+func strip(s string, markup *regexp.Regexp, urls bool) string {
+	var out []byte
+	done := 0
+	for _, at := range markup.FindAllStringSubmatchIndex(s, -1) {
+		out, done = markup.ExpandString(append(out, s[done:at[0]]...), "$text", s, at), at[1]
+		out = append(out, markup.ReplaceAllString(string(markup.ExpandString(nil, "$label", s, at)), "$text$label")...)
+		if url := markup.ExpandString(nil, "$url", s, at); urls && len(url) > 0 {
+			out = fmt.Appendf(out, " (%s)", url)
+		}
+	}
+	return string(out) + s[done:]
 }
 
 // The GSM 03.38 alphabet. A character of the extension takes two septets.
