@@ -38,6 +38,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/es256"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/push"
@@ -55,12 +56,6 @@ const (
 	Alert      = "alert"
 	Background = "background"
 	VoIP       = "voip"
-)
-
-// Apple's limits for a payload.
-const (
-	maxBytes     = 4096
-	maxVoIPBytes = 5120
 )
 
 // Config configures a Provider. Key, KeyID, TeamID and Topic are required.
@@ -176,12 +171,12 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 			m.kind = Background
 		}
 	}
-	most := maxBytes
+	most := size.APNsBytes
 	if m.kind == Background {
 		aps["content-available"] = 1
 	}
 	if m.kind == VoIP {
-		most = maxVoIPBytes
+		most = size.APNsVoIPBytes
 	}
 	if m.body, err = vendorapi.JSON(body); err != nil {
 		return message{}, errors.New("the payload is not JSON") // the encoder's error may quote it

@@ -34,17 +34,14 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/push"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-const (
-	// DefaultURL is the base URL of the FCM API.
-	DefaultURL = "https://fcm.googleapis.com"
-	// maxBytes is FCM's payload size limit.
-	maxBytes = 4096
-)
+// DefaultURL is the base URL of the FCM API.
+const DefaultURL = "https://fcm.googleapis.com"
 
 // Config configures a Provider. The zero value uses Application Default Credentials.
 type Config struct {
@@ -150,26 +147,10 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 		return nil, payload.Invalid("fcm", "must set data to an object or omit it")
 	}
 	data[push.Key], m["token"] = key, d.Recipient
-	if size(m["notification"])+size(data) > maxBytes {
+	if size.FCMSize(m["notification"])+size.FCMSize(data) > size.FCMBytes {
 		return nil, payload.Invalid("", "must have at most 4,096 bytes of notification and data")
 	}
 	return m, nil
-}
-
-// size counts the bytes of keys and strings, without the JSON syntax.
-func size(value any) int {
-	switch value := value.(type) {
-	case string:
-		return len(value)
-	case map[string]any:
-		sum := 0
-		for name, inner := range value {
-			sum += len(name) + size(inner)
-		}
-		return sum
-	default:
-		return 0
-	}
 }
 
 // read prefers FCM's error code to the generic Google API one.

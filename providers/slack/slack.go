@@ -33,17 +33,14 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-const (
-	// DefaultURL is the base URL of the Slack API.
-	DefaultURL = "https://slack.com/api"
-	// maxCharacters is the length at which Slack truncates text.
-	maxCharacters = 40_000
-)
+// DefaultURL is the base URL of the Slack API.
+const DefaultURL = "https://slack.com/api"
 
 // Config configures a Provider. Set either Token or WebhookURL.
 type Config struct {
@@ -107,7 +104,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func message(raw json.RawMessage) (map[string]any, error) {
-	text, err := sms.Parse(raw, maxCharacters)
+	text, err := sms.Parse(raw, size.SlackCharacters)
 	if err != nil {
 		return nil, err
 	}

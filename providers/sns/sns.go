@@ -40,13 +40,11 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/awsapi"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
-
-// maxCharacters is SNS's limit for all parts of a message.
-const maxCharacters = 1600
 
 // Message types for Config.Type.
 const (
@@ -121,7 +119,7 @@ func New(cfg Config) (*Provider, error) {
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := sms.Parse(payload, maxCharacters)
+	_, err := sms.Parse(payload, size.SNSCharacters)
 	return err
 }
 
@@ -134,7 +132,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	text, err := sms.Of(d, maxCharacters)
+	text, err := sms.Of(d, size.SNSCharacters)
 	if err != nil {
 		return nil, err
 	}

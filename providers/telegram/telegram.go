@@ -38,17 +38,14 @@ import (
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/retryafter"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-const (
-	// DefaultURL is the base URL of the Telegram Bot API.
-	DefaultURL = "https://api.telegram.org"
-	// maxCharacters is Telegram's limit, which does not count markup.
-	maxCharacters = 4096
-)
+// DefaultURL is the base URL of the Telegram Bot API.
+const DefaultURL = "https://api.telegram.org"
 
 // Config configures a Provider. Token is required.
 type Config struct {
@@ -112,8 +109,8 @@ func message(raw json.RawMessage) (map[string]any, error) {
 	if err := payload.MergeFrom(m, "telegram", raw); err != nil {
 		return nil, err
 	}
-	if m["parse_mode"] == nil && utf8.RuneCountInString(text) > maxCharacters {
-		return nil, payload.Invalid("text", fmt.Sprintf("must have at most %d characters", maxCharacters))
+	if m["parse_mode"] == nil && utf8.RuneCountInString(text) > size.TelegramCharacters {
+		return nil, payload.Invalid("text", fmt.Sprintf("must have at most %d characters", size.TelegramCharacters))
 	}
 	return m, nil
 }

@@ -37,16 +37,13 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-const (
-	// DefaultURL is the base URL of the Twilio API.
-	DefaultURL = "https://api.twilio.com"
-	// maxCharacters is Twilio's limit for all segments of a message.
-	maxCharacters = 1600
-)
+// DefaultURL is the base URL of the Twilio API.
+const DefaultURL = "https://api.twilio.com"
 
 // Config configures a Provider. Account, Secret and From are required.
 type Config struct {
@@ -107,7 +104,7 @@ func New(cfg Config) (*Provider, error) {
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := sms.Parse(payload, maxCharacters)
+	_, err := sms.Parse(payload, size.TwilioCharacters)
 	return err
 }
 
@@ -120,7 +117,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	text, err := sms.Of(d, maxCharacters)
+	text, err := sms.Of(d, size.TwilioCharacters)
 	if err != nil {
 		return nil, err
 	}

@@ -36,6 +36,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -43,8 +44,6 @@ import (
 const (
 	// DefaultURL is the base URL of the Vonage SMS API.
 	DefaultURL = "https://rest.nexmo.com"
-	// maxCharacters is the limit that resellers give. Vonage documents none, but rejects texts that are too long.
-	maxCharacters = 3600
 	// maxStatusURLBytes is Vonage's limit for the callback parameter.
 	maxStatusURLBytes = 100
 )
@@ -103,7 +102,7 @@ func New(cfg Config) (*Provider, error) {
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := sms.Parse(payload, maxCharacters)
+	_, err := sms.Parse(payload, size.VonageCharacters)
 	return err
 }
 
@@ -116,7 +115,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	text, err := sms.Of(d, maxCharacters)
+	text, err := sms.Of(d, size.VonageCharacters)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +129,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if c.StatusURL != "" {
 		form.Set("callback", c.StatusURL)
 	}
-	if strings.ContainsFunc(text, isOutsideGSM) {
+	if !size.IsGSM(text) {
 		form.Set("type", "unicode")
 	}
 	req, err := vendorapi.PostForm(ctx, c.URL+"/sms/json", form.Encode())
@@ -140,12 +139,6 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	req.SetBasicAuth(c.Key, c.Secret)
 	return req, nil
 }
-
-// gsm is the GSM character set (160 per SMS): https://developer.vonage.com/messaging/sms/guides/concatenation-and-encoding.
-const gsm = "\n\r !\"#$%&'()*+,-./0123456789:;<=>?@ABCDEFGHIJKLMNOPQRSTUVWXYZ[\\]^_abcdefghijklmnopqrstuvwxyz{|}~" +
-	"¡£¤¥§¿ÄÅÆÇÉÑÖØÜßàäåæèéìñòöøùüΓΔΘΛΞΠΣΦΨΩ€"
-
-func isOutsideGSM(r rune) bool { return !strings.ContainsRune(gsm, r) }
 
 // result has an entry for each part of a long message.
 type result struct {

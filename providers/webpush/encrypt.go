@@ -15,10 +15,6 @@ import (
 const (
 	// maxBytes is the body size that every push service must accept (RFC 8030, 7.2).
 	maxBytes = 4096
-	// headBytes is the header size: salt, record size, key length and public key.
-	headBytes = 16 + 4 + 1 + 65
-	// maxPlain leaves room for the header, delimiter and tag.
-	maxPlain = maxBytes - headBytes - 1 - 16
 	// lastRecord ends the text of the only record (RFC 8188, 2).
 	lastRecord = 2
 )

@@ -54,6 +54,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/providers/internal/es256"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/push"
@@ -184,8 +185,8 @@ func parse(d notifyq.Delivery) (message, error) {
 	if m.text, err = vendorapi.JSON(body); err != nil {
 		return message{}, errors.New("the payload is not JSON") // the encoder's error may quote it
 	}
-	if len(m.text) > maxPlain {
-		return message{}, payload.Invalid("", fmt.Sprintf("must be at most %d bytes for the browser", maxPlain))
+	if len(m.text) > size.WebPushBytes {
+		return message{}, payload.Invalid("", fmt.Sprintf("must be at most %d bytes for the browser", size.WebPushBytes))
 	}
 	return m, nil
 }

@@ -31,6 +31,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// headBytes is the header size: salt, record size, key length and public key.
+const headBytes = 16 + 4 + 1 + 65
+
 // The example of RFC 8291, 5 and appendix A.
 const (
 	browserPublic  = "BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZGH6SRpkNtoIAiw4"
