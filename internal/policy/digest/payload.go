@@ -5,16 +5,19 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -168,15 +171,17 @@ func summary(items []store.DigestItem, limit limits) string {
 // list returns one line for each text that is not empty and fits, followed by the number of other texts.
 func list(texts []string, limit limits) string {
 	var lines []string
-	size := 0
+	used := 0
 	for _, line := range texts {
 		if line == "" {
 			continue
 		}
 		if line = "- " + line; len(line) > limit.line {
-			line = strings.ToValidUTF8(line[:limit.line-len("...")], "") + "..."
+			// The channel's name does not tell whether Slack reads the text.
+			fits := utf8.RuneCountInString(strings.ToValidUTF8(line[:limit.line-len("...")], ""))
+			line = size.Cut(line, fits, size.SlackMarkup, "") + "..."
 		}
-		if size += len(line) + 1; size > limit.text {
+		if used += len(line) + 1; used > limit.text {
 			break
 		}
 		lines = append(lines, line)
@@ -194,8 +199,18 @@ func membersOf(payload []byte) (m members) {
 	return m
 }
 
+// slackElement matches the start of a mention or link in Slack.
+var slackElement = regexp.MustCompile(`<([!@#]|\w+:)`)
+
 func (m members) summary() string {
-	parts := []string{cmp.Or(m.line("subject"), m.line("title")), cmp.Or(m.line("text"), m.line("body"))}
+	text := cmp.Or(m.line("text"), m.line("body"))
+	// The summary has no parse_mode, because one item's invalid markup would fail it for all.
+	if mode := membersOf(m["telegram"]).line("parse_mode"); mode != "" {
+		// The same payload may go to Slack, where text that was escaped must not become a mention.
+		text = slackElement.ReplaceAllString(size.TelegramText(text, mode, true), "< $1")
+		text = strings.Join(strings.FieldsFunc(text, isBreak), " ")
+	}
+	parts := []string{cmp.Or(m.line("subject"), m.line("title")), text}
 	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), ": ")
 }
 
@@ -203,5 +218,7 @@ func (m members) summary() string {
 func (m members) line(name string) string {
 	var s string
 	_ = json.Unmarshal(m[name], &s)
-	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }), " ")
+	return strings.Join(strings.FieldsFunc(s, isBreak), " ")
 }
+
+func isBreak(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }

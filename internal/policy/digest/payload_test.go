@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/apns"
 	"github.com/notifyq/notifyq/providers/slack"
@@ -46,6 +47,9 @@ func FuzzProvidersAcceptTheSummary(f *testing.F) {
 		for _, check := range []func(json.RawMessage) error{twilio.Check, apns.Check, slack.Check, telegram.Check} {
 			require.NoError(t, check(short))
 		}
+		for _, format := range []size.Format{size.SMS, size.Push, size.Slack, size.Telegram} {
+			require.Empty(t, size.Check(format, short))
+		}
 	})
 }
 
@@ -63,5 +67,24 @@ func TestSummaryKeepsOneUnsubscribeLink(t *testing.T) {
 		var got struct{ Text string }
 		require.NoError(t, json.Unmarshal(digest.Render(t, "SMS", items...), &got))
 		require.Equal(t, want, got.Text)
+	}
+}
+
+func TestSummaryKeepsLinksCharactersAndMarkupWhole(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("x", 145) + " "
+	for item, want := range map[string]string{
+		`{"text":"` + long + `https://shop.example/orders/7"}`:                                             long + "...",
+		`{"text":"` + long + `👩\u200d👩\u200d👧"}`:                                                           long + "...",
+		`{"text":"` + long + `<#C1|all the news>"}`:                                                        long + "...",
+		`{"text":"` + long + `&lt;&lt;&amp;&amp;"}`:                                                        long + "&lt;&lt;...",
+		`{"text":"<@U1> &amp; <https://a.example|b>"}`:                                                     "<@U1> &amp; <https://a.example|b>",
+		`{"text":"<b>Can&#39;t</b> <a href='https://a.example'>pay</a>","telegram":{"parse_mode":"HTML"}}`: "Can't pay (https://a.example)",
+		`{"text":"*Paid* 1\\.50","telegram":{"parse_mode":"MarkdownV2"}}`:                                  "Paid 1.50",
+		`{"text":"&lt;!channel&gt;&#1;a","telegram":{"parse_mode":"HTML"}}`:                                "< !channel> a",
+	} {
+		var got struct{ Text string }
+		require.NoError(t, json.Unmarshal(digest.Render(t, "CHAT", item), &got))
+		require.Equal(t, "- "+want, got.Text)
 	}
 }
