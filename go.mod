@@ -33,6 +33,7 @@ require (
 
 // templates: amounts and the names of months in each language.
 require (
+	github.com/bep/golocales v0.4.0
 	github.com/bojanz/currency v1.5.1
 	github.com/goodsign/monday v1.0.2
 )

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"text/template"
 	"time"
-	"unicode"
 
+	"github.com/bep/golocales"
 	"github.com/bojanz/currency"
 	"github.com/goodsign/monday"
 	"golang.org/x/text/language"
@@ -37,6 +37,8 @@ func (f formats) tag() language.Tag {
 	}
 	return language.English
 }
+
+func (f formats) english() bool { return strings.HasPrefix(f.tag().String()+"-", "en-") }
 
 // number takes a value, or places and a value.
 func (f formats) number(args ...any) (string, error) {
@@ -67,11 +69,10 @@ func (f formats) money(code string, value any) (string, error) {
 		return "", problem("needs a whole number of minor units, such as cents")
 	}
 	n.Quo(n, numeric(fmt.Sprint("1e", digits)))
-	s, err := f.amount(n, int(digits), code, currency.DisplaySymbol)
-	if f.gsm && !size.IsGSM(s) {
+	if symbol, _ := currency.GetSymbol(code, currency.NewLocale(f.tag().String())); f.gsm && !size.IsGSM(symbol) {
 		return f.amount(n, int(digits), code, currency.DisplayCode)
 	}
-	return s, err
+	return f.amount(n, int(digits), code, currency.DisplaySymbol)
 }
 
 // numeric also accepts a string, which is how many programs encode money.
@@ -93,20 +94,23 @@ func (f formats) amount(n *big.Rat, places int, code string, display currency.Di
 	return f.spell(formatter.Format(a)), nil
 }
 
-var gsmSubstitutes = strings.NewReplacer("\u00a0", " ", "\u202f", " ", "−", "-", "’", "'", "ł", "l", "ı", "i")
+var gsmSubstitutes = strings.NewReplacer("−", "-", "’", "'", "ł", "l", "ı", "i")
 
-// spell rewrites s for an SMS, in which one character outside GSM-7 doubles the price. Other scripts stay as they are.
+// spell rewrites s for an SMS, in which one character outside GSM-7 doubles the price. If that cannot help, s is kept.
 func (f formats) spell(s string) string {
 	if !f.gsm {
 		return s
 	}
-	s = gsmSubstitutes.Replace(s)
-	return strings.Map(func(r rune) rune {
-		if unicode.Is(unicode.Latin, r) && !size.IsGSM(string(r)) {
-			return []rune(norm.NFD.String(string(r)))[0] // without its accent
+	plain := strings.Map(func(r rune) rune {
+		if size.IsGSM(string(r)) {
+			return r
 		}
-		return r
-	}, s)
+		return []rune(norm.NFKD.String(string(r)))[0] // a letter without its accent, or an ordinary space
+	}, gsmSubstitutes.Replace(s))
+	if size.IsGSM(plain) {
+		return plain
+	}
+	return s
 }
 
 func (f formats) plural(count any, first string, rest ...string) (string, error) {
@@ -115,7 +119,7 @@ func (f formats) plural(count any, first string, rest ...string) (string, error)
 		return "", problem("needs a number")
 	}
 	form, forms := locale.Form(t, n), locale.Forms(t)
-	if base, _ := t.Base(); base.String() == "en" || len(forms) == 1 { // in English, -1 is plural
+	if f.english() || len(forms) == 1 { // in English, -1 is plural
 		form = map[bool]string{true: "one", false: "other"}[equal(count, 1)]
 	}
 	switch {
@@ -132,26 +136,36 @@ func (f formats) plural(count any, first string, rest ...string) (string, error)
 var (
 	// dateName also matches words such as "Monat", which package time leaves alone.
 	dateName = regexp.MustCompile(`January|Monday|(Jan|Mon)[a-z]?`)
-	// machineLayouts are read by programs, which expect English.
+	// machineLayouts begin the layouts that programs read, which expect English.
 	machineLayouts = []string{time.ANSIC, time.UnixDate, time.Stamp, time.RubyDate, time.RFC822, time.RFC822Z, time.RFC850, "Mon, 02 Jan 2006 15:04:05 "}
-	dateLocales    = strings.Fields(strings.Trim(fmt.Sprint(monday.ListLocales()), "[]"))
+	// nominatives are the languages in which a month has another form without a day. Package golocales lacks that form.
+	nominatives = []string{"ca_ES", "cs_CZ", "el_GR", "fi_FI", "hr_HR", "lt_LT", "pl_PL", "ru_RU", "sk_SK", "uk_UA"}
 )
 
 // date is t.Format with the names of months and weekdays in the file's language.
 func (f formats) date(t time.Time, layout string) string {
-	i := locale.Nearest(cmp.Or(f.language, "en"), dateLocales)
-	if i < 0 || slices.ContainsFunc(machineLayouts, func(l string) bool { return strings.HasPrefix(layout, l) }) {
+	var names golocales.Translator
+	for tag := f.tag(); names == nil && !tag.IsRoot() && !f.english(); tag = tag.Parent() {
+		names = golocales.New(tag.String())
+	}
+	if names == nil || slices.ContainsFunc(machineLayouts, func(l string) bool { return strings.HasPrefix(layout, l) }) {
 		return t.Format(layout)
 	}
-	day := ""
-	if strings.Contains(strings.ReplaceAll(layout, "2006", ""), "2") {
-		day = "2 " // asks for the genitive
+	month, weekday := names.MonthsWide()[t.Month()-1], names.WeekdaysWide()[t.Weekday()]
+	if i := locale.Nearest(f.language, nominatives); i >= 0 && !strings.Contains(strings.ReplaceAll(layout, "2006", ""), "2") {
+		month = monday.Format(t, "January", monday.Locale(nominatives[i]))
+		if nominatives[i] != "el_GR" { // only Greek capitalizes months
+			month = strings.ToLower(month)
+		}
+	}
+	translated := map[string]string{
+		"January": month, "Jan": cmp.Or(names.MonthsAbbreviated()[t.Month()-1], month),
+		"Monday": weekday, "Mon": cmp.Or(names.WeekdaysAbbreviated()[t.Weekday()], weekday),
 	}
 	s, end := "", 0
 	for _, m := range dateName.FindAllStringIndex(layout, -1) {
-		if name := layout[m[0]:m[1]]; len(name) != 4 {
-			s += t.Format(layout[end:m[0]]) + f.spell(strings.TrimPrefix(monday.Format(t, day+name, monday.Locale(dateLocales[i])), t.Format(day)))
-			end = m[1]
+		if name := translated[layout[m[0]:m[1]]]; name != "" {
+			s, end = s+t.Format(layout[end:m[0]])+f.spell(name), m[1]
 		}
 	}
 	return s + t.Format(layout[end:])

@@ -26,7 +26,7 @@ var (
 
 // Catalogue holds our own words in each language. A nil *Catalogue is the built-in one.
 type Catalogue struct {
-	languages map[string]map[string]entry // by normalized tag and key
+	languages map[string]map[string]entry // by normalized tag and lower-case key
 }
 
 // entry maps plural forms to texts. A plain text is the form "other".
@@ -72,22 +72,14 @@ func Load(files map[string]string) (c *Catalogue, problems []string) {
 		merged := map[string]entry{}
 		maps.Copy(merged, c.languages[tag])
 		for _, key := range slices.Sorted(maps.Keys(entries)) {
-			if rule := entries[key].check(keyOf(key)); rule != "" {
+			if rule := entries[key].check(strings.ToLower(key)); rule != "" {
 				problems = append(problems, fmt.Sprintf("%s: %.100q %s", path, key, rule))
 				continue
 			}
-			merged[keyOf(key)], c.languages[tag] = entries[key], merged
+			merged[strings.ToLower(key)], c.languages[tag] = entries[key], merged
 		}
 	}
 	return c, problems
-}
-
-// keyOf ignores the case of a channel, as file names do.
-func keyOf(key string) string {
-	if strings.HasPrefix(key, "channel.") {
-		return normalize(key)
-	}
-	return key
 }
 
 // check returns the rule that an entry breaks, or "".
@@ -148,7 +140,7 @@ func (c *Catalogue) In(wanted ...string) Words {
 
 func (w Words) find(key string) (e entry, tag string) {
 	for _, tag = range append(slices.Clip(w.tags), "en") {
-		if e = cmp.Or(w.catalogue, builtIn()).languages[tag][keyOf(key)]; e != nil {
+		if e = cmp.Or(w.catalogue, builtIn()).languages[tag][strings.ToLower(key)]; e != nil {
 			break
 		}
 	}

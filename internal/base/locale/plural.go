@@ -29,16 +29,19 @@ func operand(digits string) int {
 	return n
 }
 
-// form adds to x/text's CLDR 32 the later changes that add or remove a form, because they move the others in a list.
+// form brings x/text's rules, which are those of CLDR 32, up to CLDR 48. A missing form would move the others in a list.
 func form(t language.Tag, whole, places, fraction int) string {
 	name := formNames[plural.Cardinal.MatchPlural(t, whole, places, places, fraction, fraction)]
 	base, _, _ := t.Raw()
-	switch code := base.String(); {
-	case slices.Contains([]string{"ca", "es", "fr", "it", "pt"}, code) && places == 0 && whole > 0 && whole%1e6 == 0:
+	switch code, integer := base.String(), places == 0; {
+	case slices.Contains([]string{"ca", "es", "fr", "it", "pt"}, code) && integer && whole > 0 && whole%1e6 == 0:
 		return "many"
-	case code == "mt" && places == 0 && whole == 2:
+	case code == "mt" && integer && whole == 2:
 		return "two"
-	case code == "he" && name == "many":
+	case code == "he" && !integer && whole == 0:
+		return "one"
+	case code == "he" && name == "many", code == "is" && !integer && fraction%10 != 1, code == "mr" && whole == 0,
+		code == "mk" && integer && whole%100 == 11, code == "mt" && whole%100 == 2:
 		return "other"
 	}
 	return name

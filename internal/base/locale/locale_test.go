@@ -1,0 +1,212 @@
+package locale
+
+import (
+	"math/big"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/text/language"
+
+	"github.com/notifyq/notifyq/internal/wire/size"
+)
+
+func TestIsLanguage(t *testing.T) {
+	for _, suffix := range strings.Fields("de de-ch zh-hans zh_Hant_TW fil haw yue es-419 iw no de-formal") {
+		assert.True(t, IsLanguage(suffix), suffix)
+	}
+	for _, suffix := range append(strings.Fields("ios web bulk android sms app api old new bak mac dev v2 us und"), "") {
+		assert.False(t, IsLanguage(suffix), suffix)
+	}
+}
+
+func TestNearest(t *testing.T) {
+	// Each case is "wanted: the tags that suit, best first | tags that never do".
+	for _, c := range []string{
+		"zh_Hans_CN: zh-hans-cn zh-CN zh-Hans zh zh-SG | zh-TW zh-Hant en",
+		"zh-TW: zh_tw zh-Hant zh-HK zh | zh-CN zh-Hans",
+		"zh-HK: zh-HK zh-Hant zh-TW zh | zh-CN yue",
+		"zh: zh zh-Hans zh-CN | zh-TW",
+		"pt: pt pt-BR pt-PT | es gl",
+		"pt-AO: pt-PT pt pt-BR |",
+		"de-AT: de-AT de de-DE de-CH | de-formal de-x-du gsw en",
+		"es-MX: es-MX es-419 es es-AR es-ES | ca",
+		"en-US: en en-GB | en-acme",
+		"nb-NO: nb no nn | da sv",
+		"no: no nb nn |",
+		"nn: nn nn-NO nb |",
+		"iw-IL: iw he | yi",
+		"he: he iw |",
+		"in: id | ms",
+		"tl: fil | en",
+		"fil-PH: tl |",
+		"sr-Latn-RS: sr-Latn sr | sr-Cyrl hr bs",
+		"sr: sr sr-Cyrl sr-RS | sr-Latn",
+		"de-formal: de-formal de de-DE | de-informal",
+		"de-CH-x-du: de-ch-x-du de-CH de | de-x-du",
+		"en-acme-eu: en-acme en | en-other",
+		"pirate-x: pirate | en",
+		"uk: | ru be en", "af: | nl en", "ca: | es", "gsw: | de", "und: | en", "xx: | yy en", ": | en und",
+	} {
+		wanted, rest, _ := strings.Cut(c, ":")
+		suited, never, _ := strings.Cut(rest, "|")
+		for tags := strings.Fields(suited); len(tags) > 0; tags = tags[1:] {
+			available := slices.Concat(tags, strings.Fields(never))
+			assert.Equal(t, 0, Nearest(wanted, available), "%s in %s", wanted, available)
+			slices.Reverse(available)
+			assert.Equal(t, len(available)-1, Nearest(wanted, available), "%s in %s", wanted, available)
+		}
+		assert.Equal(t, -1, Nearest(wanted, append(strings.Fields(never), "")), c)
+	}
+}
+
+func FuzzNearestFindsWhatTruncationFinds(f *testing.F) {
+	f.Add("zh", "TW")
+	f.Add("de-x", "du")
+	f.Add("sh", "u-co-phonebk")
+	f.Fuzz(func(t *testing.T, tag, rest string) {
+		if tag != "" {
+			require.Equal(t, 0, Nearest(tag+"-"+rest, []string{tag}))
+		}
+		require.NotEmpty(t, (*Catalogue)(nil).Page(tag, rest, "").Text("button.save"))
+	})
+}
+
+func TestPluralFormsAreThoseOfCurrentCLDR(t *testing.T) {
+	// Each form is followed by examples.
+	for tag, examples := range map[string]string{
+		"de": "one 1 -1 1.0, other 0 2 1.5 100000001 1000000000000000000000001",
+		"fr": "one 0 1 1.5, many 1000000 3e30, other 2 1000 1000001",
+		"es": "one 1, many 2000000, other 0 2",
+		"pl": "one 1, few 2 22 -3 1000000000000000000000002, many 0 5 12 21 100000001, other 1.5 0.001",
+		"cs": "one 1, few 2 4, many 1.5, other 0 5 22",
+		"ar": "zero 0, one 1, two 2, few 3 103, many 11 99, other 100 0.5",
+		"he": "one 1 0.5, two 2, other 3 20",
+		"mt": "one 1, two 2, few 0 3, many 11, other 20 102",
+		"mk": "one 1 21, other 11 111",
+		"is": "one 1 21 0.1, other 11 1.5",
+		"mr": "one 1, other 0 0.5",
+		"ja": "other 0 1",
+	} {
+		var forms []string
+		for group := range strings.SplitSeq(examples, ", ") {
+			fields := strings.Fields(group)
+			forms = append(forms, fields[0])
+			for _, s := range fields[1:] {
+				n, _ := new(big.Rat).SetString(s)
+				assert.Equal(t, fields[0], Form(language.Make(tag), n), "%s in %s", s, tag)
+			}
+		}
+		assert.Equal(t, forms, Forms(language.Make(tag)), tag)
+	}
+}
+
+func TestShippedLanguagesAreCompleteAndTheirDigestsAreGSM(t *testing.T) {
+	english := builtIn().languages["en"]
+	require.NotEmpty(t, english)
+	for _, tag := range []string{"en", "de", "fr", "es"} {
+		entries := builtIn().languages[tag]
+		assert.Len(t, entries, len(english), tag)
+		for key, e := range entries {
+			assert.Empty(t, e.check(key), "%s in %s", key, tag)
+			assert.ElementsMatch(t, placeholder.FindAllString(english[key]["other"], -1), placeholder.FindAllString(e["other"], -1), "%s in %s", key, tag)
+			for _, text := range e {
+				assert.True(t, size.IsGSM(text) || !strings.HasPrefix(key, "digest."), text)
+			}
+		}
+	}
+}
+
+func TestWords(t *testing.T) {
+	var c *Catalogue
+	assert.Equal(t, "1 new notification", Words{}.Count("digest.title", 1))
+	assert.Equal(t, "3 new notifications", c.In("ja").Count("digest.title", 3))
+	assert.Equal(t, "and 2 more", c.In().Count("digest.more", 2))
+	assert.Equal(t, "3 neue Benachrichtigungen", c.In("", "ja", "de_AT", "fr").Count("digest.title", 3))
+	assert.Equal(t, "Unsubscribe: {link}", c.In().Text("digest.unsubscribe", "link", "{link}"))
+	assert.Equal(t, "{channel} (b)", c.In().Text("name.preference", "category", "{channel}", "channel", "b"))
+	assert.True(t, c.Has("es-MX"))
+	assert.False(t, c.Has("pl"))
+}
+
+func TestAFileOverridesKeysOrAddsALanguage(t *testing.T) {
+	c, problems := Load(map[string]string{
+		"messages.de.json":    `{"button.save": "Sichern", "channel.TEAM_CHAT": "Teamchat"}`,
+		"messages.de_CH.json": `{"button.undo": "Zurück"}`,
+		"messages.ja.json":    `{"button.undo": "元に戻す"}`,
+		"messages.pl.json":    `{"digest.title": {"one": "nowość", "few": "{count} nowości", "other": "nowości: {count}"}}`,
+	})
+	require.Empty(t, problems)
+	swiss := c.In("de-CH")
+	assert.Equal(t, "Zurück", swiss.Text("button.undo"))
+	assert.Equal(t, "Sichern", swiss.Text("button.save"))
+	assert.Equal(t, "Abonnieren", swiss.Text("button.subscribe"))
+	assert.Equal(t, "Teamchat", swiss.Text("channel.team_chat"))
+	assert.Equal(t, "Rückgängig machen", c.In("de").Text("button.undo"))
+	assert.Equal(t, "22 nowości", c.In("pl").Count("digest.title", 22))
+	assert.Equal(t, "nowości: 5", c.In("pl").Count("digest.title", 5))
+	assert.Equal(t, "1 new notification", c.In("ja").Count("digest.title", 1), "English words take English forms")
+	assert.Equal(t, "Einstellungen speichern", builtIn().In("de").Text("button.save"))
+}
+
+func TestBrokenEntriesAreSkippedAndListed(t *testing.T) {
+	for entry, want := range map[string]string{
+		`"digest.titel": "x"`:                                `"digest.titel" is not a key`,
+		`"digest.title": 3`:                                  `"digest.title" must be a text`,
+		`"digest.title": null`:                               `"digest.title" must be a text`,
+		`"digest.title": {"one": "x"}`:                       `"digest.title" must be a text`,
+		`"digest.title": {"other": "x", "some": "x"}`:        `"digest.title" has no plural form "some"`,
+		`"button.undo": {"other": "x", "one": "x"}`:          `"button.undo" has no plural form "one"`,
+		`"digest.title": "{n}"`:                              `"digest.title" has no placeholder {n}`,
+		`"digest.title": "a\nb"`:                             `"digest.title" must be one line`,
+		`"digest.title": "` + strings.Repeat("x", 501) + `"`: `"digest.title" must be one line of 1 to 500 bytes`,
+		`"digest.unsubscribe": "Weg"`:                        `"digest.unsubscribe" must contain {link}`,
+	} {
+		c, problems := Load(map[string]string{"messages.de.json": `{` + entry + `, "button.save": "Sichern"}`})
+		require.Len(t, problems, 1, entry)
+		assert.Contains(t, problems[0], "messages.de.json: "+want)
+		assert.Equal(t, "Sichern", c.In("de").Text("button.save"))
+		assert.Equal(t, "2 neue Benachrichtigungen", c.In("de").Count("digest.title", 2))
+	}
+	c, problems := Load(map[string]string{"messages.backup.json": `{}`, "messages.it.json": `{"button.save":`})
+	assert.Equal(t, []string{
+		"messages.backup.json: must be named after a language, such as messages.de-CH.json",
+		"messages.it.json: must be a JSON object of keys and texts",
+	}, problems)
+	assert.False(t, c.Has("it"))
+}
+
+func FuzzLoad(f *testing.F) {
+	f.Add(`{"digest.title": {"one": "x", "other": "{count}"}, "category.a": "b"}`)
+	f.Fuzz(func(t *testing.T, file string) {
+		c, _ := Load(map[string]string{"messages.pl.json": file})
+		require.NotEmpty(t, c.In("pl").Count("digest.title", 2))
+		require.Contains(t, c.In("pl").Text("digest.unsubscribe", "link", "URL"), "URL")
+	})
+}
+
+func TestIsCatalogue(t *testing.T) {
+	assert.True(t, IsCatalogue("messages.pt_BR.json"))
+	for _, path := range []string{"messages.json", "a/messages.de.json", "messages.de.json.bak", "sample.json"} {
+		assert.False(t, IsCatalogue(path), path)
+	}
+}
+
+func TestThePagesLanguage(t *testing.T) {
+	c, _ := Load(map[string]string{"messages.ar.json": `{"page.saved.title": "تم"}`, "messages.he.json": `{"digest.more": "עוד"}`})
+	for _, test := range []struct{ stored, header, byDefault, want string }{
+		{"de-CH", "fr", "es", "de ltr"},
+		{"ja", "fr-CA,fr;q=0.9", "es", "fr ltr"},
+		{"", "en;q=0.2, nonsense-tag!, ja, de;q=0.8", "es", "de ltr"},
+		{"", "de;q=0, *", "es", "es ltr"},
+		{"", "fr," + strings.Repeat("ja,", 1000), "", "fr ltr"},
+		{"", strings.Repeat("ja,", 1000) + "fr", "", "en ltr"},
+		{"ar-EG", "", "", "ar rtl"},
+		{"he", "", "", "en ltr"},
+	} {
+		p := c.Page(test.stored, test.header, test.byDefault)
+		assert.Equal(t, test.want, p.Lang+" "+p.Dir, test)
+	}
+}
