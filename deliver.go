@@ -37,11 +37,11 @@ import (
 // prepare calls the Prepare hook.
 func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	given := deliveryOf(j)
-	d := given
+	d, warnings := given, new(content.Warnings)
 	items, err := digestItems(j.Claimed)
 	if err == nil {
 		d.DigestKey, d.Items = j.DigestKey, items
-		err = w.cfg.Prepare(ctx, &d)
+		err = w.cfg.Prepare(warnings.In(ctx), &d)
 	}
 	var snooze *snoozeError
 	var skip *skipError
@@ -61,7 +61,7 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	case content.IsTemplate(d.Payload), j.Templated && j.DigestSize > 0 && digest.HasTemplates(d.Payload):
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	default:
-		return engine.Prepared{Payload: d.Payload}
+		return engine.Prepared{Payload: d.Payload, Warning: cleanError(warnings.String())}
 	}
 	r := engine.Result{Class: engine.ClassTransient, Error: cleanError("prepare: " + err.Error()), ErrorCode: cleanText(CodeOf(err), 64)}
 	if r.RetryAfter, _ = RetryDelay(err); IsPermanent(err) {

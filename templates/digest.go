@@ -4,22 +4,18 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
-	"fmt"
 	htmltemplate "html/template"
 	"maps"
 	"path"
 	"slices"
 	"strings"
-	"text/template"
-
-	"golang.org/x/net/html"
 
 	"github.com/notifyq/notifyq"
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -28,37 +24,32 @@ const (
 	digestTemplate = "digest"
 	// combined is the directory of the built-in replacement. No payload can name it.
 	combined     = ".combined"
-	combinedMail = `{{define "subject"}}{{len .Items}} new notifications{{end}}
+	combinedMail = `{{define "subject"}}{{.Subject}}{{end}}
 {{define "text"}}{{range $i, $_ := .Items}}{{if $i}}{{"\n\n---\n\n"}}{{end}}{{.Subject}}{{"\n\n"}}{{.Text}}{{end}}{{end}}
 {{define "html"}}{{range $i, $_ := .Items}}{{if $i}}<hr>{{end}}<h2>{{.Subject}}</h2>{{.HTML}}{{end}}{{end}}`
 )
 
-// maxListBytes is the length of a list of items that fits one message. Other channels get Telegram's limit.
-var maxListBytes = map[string]int{"sms": 1400, "push": 1400}
-
-const (
-	maxChatBytes = 4000
-	// maxExcerptBytes lets the subjects and texts of 1,000 items fit maxRenderedBytes, in both parts and however they are escaped.
-	maxExcerptBytes = 500
-)
+// maxExcerptBytes lets the subjects and texts of 1,000 items fit maxRenderedBytes, in both parts and however they are escaped.
+const maxExcerptBytes = 500
 
 // unfilled stands for a plain item's unsubscribe placeholder if the digest has no link. Unlike noLink, it holds nothing back.
 var unfilled = rand.Text()
 
 // addCombined compiles the built-in digest mail for each top-level layout.
-func (l *library) addCombined(funcs template.FuncMap) error {
+func (l *library) addCombined() error {
 	for _, key := range append(slices.Collect(maps.Keys(l.layouts)), layout) {
 		if path.Dir(key) != "." {
 			continue
 		}
 		name := combined + "/email" + strings.TrimPrefix(key, layout)
-		own, err := parseFile(name, combinedMail, funcs)
+		own, err := l.parseFile(name, combinedMail)
 		if err != nil {
 			return err
 		}
-		if l.files[name], err = l.compile(name, own, l.layouts[key], funcs); err != nil {
+		if l.files[name], err = l.compile(name, name, own, l.layouts[key]); err != nil {
 			return err
 		}
+		l.addLocale(name)
 	}
 	return nil
 }
@@ -87,42 +78,38 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	whole := *newest.view
 	whole.items = nil
 	allPlain := true
+	j.language = j.locale
 	for _, it := range items {
 		if it.file != nil {
-			whole.Data, allPlain = it.view.Data, false
+			whole.Data, j.language, allPlain = it.view.Data, it.file.language, false
 		}
 		whole.items = append(whole.items, it.view)
 		whole.user, whole.Locale = cmp.Or(it.user, whole.user), cmp.Or(it.locale, whole.Locale)
 	}
+	notes := j.notes // those of a discarded message are dropped
+	if newest.file != nil && len(items) == 1 {
+		rendered, _, err := j.alone(newest.file, &whole, newest.kept)
+		return rendered.with(newest.kept), err
+	}
 	if newest.file != nil && !slices.ContainsFunc(items, func(it item) bool { return it.name != newest.name }) {
-		rendered, err := newest.file.render(newest.file.parts, &whole)
-		switch {
-		case errors.Is(err, errTooLarge) && len(items) > 1:
-		case err != nil:
+		kept := envelope(items, func(it item) members { return it.kept })
+		switch rendered, excess, err := j.fit(newest.file, &whole, kept, digestSteps); {
+		case err != nil && !errors.Is(err, errTooLarge):
 			return nil, err
-		case len(items) == 1:
-			return rendered.with(newest.kept), nil
-		case j.usedItems && j.fits(rendered): // otherwise it shows only the newest
-			return rendered.with(envelope(items, func(it item) members { return it.kept })), nil
+		case err == nil && excess == nil && j.usedItems: // otherwise it shows only the newest
+			return rendered.with(kept), nil
 		}
+		j.notes = notes
 	}
 	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
 	rendered, err := j.combine(own, key, items, &whole)
 	// Plain items were accepted without a template, so none may keep them from being sent.
 	holdsBack := allPlain && (err != nil || rendered.printsNoLink())
-	if own != nil && (holdsBack || errors.Is(err, errTooLarge) || !j.fits(rendered)) {
+	if own != nil && (holdsBack || errors.Is(err, errTooLarge)) {
+		j.notes = notes
 		return j.combine(nil, key, items, &whole)
 	}
 	return rendered, err
-}
-
-// fits reports whether a digest is short enough for its channel, whose provider would refuse all of its items otherwise.
-func (j *job) fits(m members) bool {
-	limit := maxListBytes[baseOf(string(j.channel))]
-	if m["telegram"] != nil {
-		limit = maxChatBytes
-	}
-	return limit == 0 || len(text(m["title"]))+len(cmp.Or(text(m["text"]), text(m["body"]))) <= limit
 }
 
 func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) {
@@ -150,15 +137,16 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	mail, hasText, hasHTML, hasBodies, allPlain := true, true, false, true, true
 	for i := range items {
 		it := &items[i]
-		if err := it.render(); err != nil {
+		if err := j.renderItem(it, lengths{}); err != nil {
 			return nil, err
 		}
 		text, html := it.view.Text != "", it.rendered["html"] != nil
 		mail = mail && it.rendered["subject"] != nil
 		hasText, hasHTML, hasBodies, allPlain = hasText && text, hasHTML || html, hasBodies && (text || html), allPlain && it.file == nil
 	}
-	base := baseOf(string(j.channel))
-	mail = base == "email" || mail && !allPlain && maxListBytes[base] == 0
+	newest := items[len(items)-1]
+	limits := j.limitsOf(newest.file, newest.rendered)
+	mail = baseOf(string(j.channel)) == "email" || mail && !allPlain && limits == unlimited
 	kept := envelope(items, func(it item) members { return it.rendered })
 	_, filesFit := attachments(items, func(it item) members { return it.rendered })
 	switch {
@@ -167,19 +155,16 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	case len(items) == 1:
 		return items[0].rendered, nil
 	case own != nil:
-		for _, it := range items {
-			it.convert(own.markup)
-		}
-		rendered, err := own.render(own.parts, whole)
-		return kept.with(rendered), err
+		return j.joinWith(own, items, whole, kept)
 	case !mail:
-		return kept.with(summarize(key, items, cmp.Or(maxListBytes[base], maxChatBytes))), nil
+		return j.summarize(key, items, kept, limits)
 	}
 	rendered, err := j.joinMail(whole, allPlain)
 	if errors.Is(err, errTooLarge) {
 		for _, it := range items {
 			it.view.abridge()
 		}
+		j.shortened(size.Excess{Field: "a digest", Rule: "must be at most 10 MiB"})
 		rendered, err = j.joinMail(whole, allPlain)
 	}
 	if !hasHTML {
@@ -190,26 +175,46 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	return kept.with(rendered), err
 }
 
+// joinWith renders the application's digest file.
+func (j *job) joinWith(own *file, items []item, whole *view, kept members) (members, error) {
+	to := dialect{markup: own.markup}
+	if own.markup == telegram {
+		to = telegramDialects["html"]
+	} else if own.markup == markdown && j.limitsOf(own, items[len(items)-1].rendered) == size.Telegram {
+		to = telegramDialects["markdownv2"]
+	}
+	for _, it := range items {
+		it.convert(to)
+	}
+	rendered, excess, err := j.fit(own, whole, kept, digestSteps)
+	if excess != nil {
+		err = errTooLarge
+	}
+	return kept.with(rendered), err
+}
+
 // joinMail renders the built-in digest mail.
 func (j *job) joinMail(whole *view, allPlain bool) (members, error) {
-	f, err := j.find(combined, notifyq.ChannelEmail, whole.Locale)
+	f, err := j.find(combined, notifyq.ChannelEmail, j.language)
 	if err != nil {
 		return nil, err
 	}
-	rendered, err := f.render(f.parts, whole)
-	if err != nil || allPlain && rendered.printsNoLink() { // the layout needs variables or a link that these items lack
-		return f.render(f.bare, whole)
+	whole.Subject = escaped(j.catalogue.In(j.language).Count("digest.title", len(whole.items)))
+	d, err := j.run(f, f.parts, whole, lengths{})
+	if err != nil || allPlain && d.printsNoLink() { // the layout needs variables or a link that these items lack
+		d, err = j.run(f, f.bare, whole, lengths{})
 	}
-	return rendered, err
+	return d.members, err
 }
 
-func (it *item) render() (err error) {
+func (j *job) renderItem(it *item, most lengths) (err error) {
+	var d draft
 	if it.file != nil {
-		if it.rendered, err = it.file.render(it.file.bare, it.view); err != nil {
+		if d, err = j.run(it.file, it.file.bare, it.view, most); err != nil {
 			return err
 		}
 	}
-	m := it.rendered.with(it.kept)
+	m := d.with(it.kept)
 	it.rendered = m
 	it.view.show(cmp.Or(text(m["subject"]), text(m["title"])), cmp.Or(text(m["text"]), text(m["body"])), text(m["html"]))
 	return nil
@@ -225,65 +230,37 @@ func (v *view) show(subject, text, page string) {
 func (v *view) abridge() {
 	text := string(v.Text)
 	if text == "" {
-		text = wordsOf(string(v.HTML))
+		text = strings.Join(strings.Fields(textOf(string(v.HTML))), " ")
 	}
 	v.show(shorten(string(v.Subject), maxExcerptBytes), shorten(text, maxExcerptBytes), "")
 }
 
-func wordsOf(page string) string {
-	var words []string
-	hidden := false
-	for tokens := html.NewTokenizer(strings.NewReader(page)); len(words) < maxExcerptBytes && tokens.Next() != html.ErrorToken; {
-		t := tokens.Token()
-		if t.Type == html.TextToken && !hidden {
-			words = append(words, strings.Fields(t.Data)...)
-		}
-		hidden = t.Type == html.StartTagToken && slices.Contains([]string{"style", "script", "title"}, t.Data)
-	}
-	return strings.Join(words, " ")
+// A dialect is a markup, and the parse_mode under which Telegram reads it, if any.
+type dialect struct {
+	markup markup
+	mode   string
 }
 
-// convert escapes the item's text if it is to be shown in another markup than its own.
-func (it item) convert(to markup) {
-	switch {
-	case it.file != nil && it.file.markup == to:
-	case it.file == nil && to == telegram && it.isTelegramHTML():
-	case it.file == nil && to != telegram: // the channel would have read a plain payload as markup too
-	default:
-		it.view.Subject, it.view.Text = escaped(to.escape(string(it.view.Subject))), escaped(to.escape(string(it.view.Text)))
+var telegramDialects = map[string]dialect{"html": {telegram, "HTML"}, "markdownv2": {markdown, "MarkdownV2"}, "markdown": {markdown, "Markdown"}}
+
+// dialect returns false for a plain payload that names none.
+func (it item) dialect() (dialect, bool) {
+	d, named := telegramDialects[strings.ToLower(text(membersOf(it.rendered["telegram"])["parse_mode"]))]
+	if !named && it.file != nil {
+		return dialect{markup: it.file.markup}, true
 	}
+	return d, named
 }
 
-func (it item) isTelegramHTML() bool {
-	return strings.EqualFold(text(membersOf(it.rendered["telegram"])["parse_mode"]), "HTML")
-}
-
-// summarize lists as many whole items as fit. Like the default summary, it gives a gateway all of them in "digest".
-func summarize(key string, items []item, maxBytes int) members {
-	title := fmt.Sprintf("%d new notifications", len(items))
-	m := members{"title": quote(title)}
-	if slices.ContainsFunc(items, item.isTelegramHTML) {
-		m["telegram"] = []byte(`{"parse_mode":"HTML"}`)
+// convert rewrites the item's texts if they are to be shown in another dialect than their own.
+func (it item) convert(to dialect) {
+	from, known := it.dialect()
+	if from == to || !known && to.mode == "" { // the channel would have read a plain payload as markup too
+		return
 	}
-	var lines []string
-	var entries [][]byte
-	for _, it := range items {
-		if m["telegram"] != nil {
-			it.convert(telegram)
-		}
-		line := strings.Join(slices.DeleteFunc([]string{string(it.view.Subject), string(it.view.Text)}, func(s string) bool { return s == "" }), ": ")
-		if maxBytes -= len(line) + 1; line != "" && (maxBytes >= 0 || lines == nil) {
-			lines = append(lines, line)
-		}
-		at, _ := json.Marshal(it.ScheduledAt) // it was decoded from JSON
-		entries = append(entries, members{"id": quote(it.ID.String()), "scheduledAt": at, "payload": it.rendered.encode()}.encode())
+	for _, s := range []*escaped{&it.view.Subject, &it.view.Text} {
+		*s = escaped(to.markup.escape(from.markup.unescape(string(*s))))
 	}
-	if more := len(items) - len(lines); more > 0 && lines != nil {
-		lines = append(lines, fmt.Sprintf("and %d more", more))
-	}
-	m["text"] = quote(cmp.Or(strings.Join(lines, "\n"), title))
-	m["digest"] = members{"key": quote(key), "items": array(entries)}.encode()
-	return m
 }
 
 // envelope returns the newest item's other members, and the attachments of all. It omits content, and copy recipients,

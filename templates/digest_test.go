@@ -85,18 +85,18 @@ func TestDigestsKeepEveryItem(t *testing.T) {
 func TestShortDigestsFitTheirChannel(t *testing.T) {
 	t.Parallel()
 	set := load(t, "t/push.tmpl", "«title:T»«body:{{.Data.v}}»", "t/telegram.tmpl", "<b>{{.Data.v}}</b>")
-	long := strings.Repeat("a", 400)
+	long := strings.Repeat("a", 100)
 	item := payload("t", "", `{"v":"`+long+`"}`, `"subscription":{"endpoint":"https://push.example"}`)
-	got := send(t, set, *digest("PUSH.web", slices.Repeat([][]byte{item}, 5)...))
+	got := send(t, set, *digest("PUSH.web", slices.Repeat([][]byte{item}, 50)...))
 	push, err := message.ParsePush([]byte(got))
 	require.NoError(t, err)
-	require.Equal(t, strings.Repeat("T: "+long+"\n", 3)+"and 2 more", push.Body)
+	require.Equal(t, strings.Repeat("T: "+long+"\n", 36)+"and 14 more", push.Body)
 	require.NotEmpty(t, push.Subscription)
 	var all struct {
 		Digest struct{ Items []notifyq.DigestItem }
 	}
 	require.NoError(t, json.Unmarshal([]byte(got), &all))
-	require.Len(t, all.Digest.Items, 5)
+	require.Len(t, all.Digest.Items, 50)
 	require.NotContains(t, got, "$notifyqTemplate")
 
 	got = send(t, set, *digest("TELEGRAM", payload("t", "", `{"v":"<"}`), []byte(`{"text":"<i>"}`)))
@@ -113,7 +113,9 @@ func TestADigestThatItsTemplateMakesTooLongBecomesAList(t *testing.T) {
 		} {
 			require.NotContains(t, send(t, set, *digest(notifyq.Channel(channel), item, item)), `"digest"`)
 			got := send(t, set, *digest(notifyq.Channel(channel), slices.Repeat([][]byte{item}, 9)...))
-			require.Regexp(t, `and \d more`, got)
+			require.Regexp(t, `^\{("telegram":.*)?"text":"((<|&lt;)a{100,}(…|\.\.\.);){9}"\}$`, got, "its variables are shortened first")
+			got = send(t, set, *digest(notifyq.Channel(channel), slices.Repeat([][]byte{item}, 50)...))
+			require.Regexp(t, `and \d+ more`, got)
 			require.NotContains(t, got, "&amp;")
 		}
 	}

@@ -4,12 +4,17 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"html"
 	htmltemplate "html/template"
 	"net/url"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
 // maxRenderedBytes limits what the templates of one job may print.
@@ -36,6 +41,8 @@ var (
 	slackEscaper    = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 	telegramEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;", "'", "&#39;")
 	punctuation     = regexp.MustCompile(`[[:punct:]]`)
+	backslashed     = regexp.MustCompile(`\\([[:punct:]])`)
+	tag             = regexp.MustCompile(`<[^<>]*>`)
 	scriptURL       = regexp.MustCompile(`^(?i:javascript|vbscript|data):`)
 )
 
@@ -47,6 +54,20 @@ func (m markup) escape(s string) string {
 		return telegramEscaper.Replace(s)
 	case markdown:
 		return punctuation.ReplaceAllString(s, `\$0`)
+	default:
+		return s
+	}
+}
+
+// unescape returns the text that s shows, as far as that needs no parser.
+func (m markup) unescape(s string) string {
+	switch m {
+	case slack:
+		return html.UnescapeString(s)
+	case telegram:
+		return html.UnescapeString(tag.ReplaceAllString(s, ""))
+	case markdown:
+		return backslashed.ReplaceAllString(s, "$1")
 	default:
 		return s
 	}
@@ -69,6 +90,9 @@ const (
 	kindEncoded = 'u'
 	kindScalar  = 's' // a number or boolean
 	kindJSON    = 'j' // a list, an object or null
+	// These surround a range, and have no source or text.
+	kindListStart = '['
+	kindListEnd   = ']'
 )
 
 func mark(source string, value any) (string, error) {
@@ -89,30 +113,42 @@ func mark(source string, value any) (string, error) {
 			}
 			kind, value = kindJSON, string(data)
 		}
+		value = printable(source, value)
 	}
 	return valueMark + string(kind) + source + valueMark + fmt.Sprint(value), nil
 }
 
-// output collects one part, and escapes each value for the place at which it is printed.
+// output collects one part. It escapes each value for the place at which it is printed, and shortens it.
 type output struct {
-	job  *job
-	part string
-	file *file
-	left *int // of maxRenderedBytes
-	text []byte
+	*draft
+	job     *job
+	part    string
+	file    *file
+	lengths lengths
+	left    *int // of maxRenderedBytes
+	text    []byte
+
+	placed     int   // the number of variables whose containing text is known
+	listStarts []int // of the open ranges
 
 	// The position in the part "json".
 	inString, afterBackslash bool
 	stringStart              int
-	key                      string // the latest member name
+	key                      string   // the latest member name
+	path                     []string // the names of the open objects and arrays
 }
 
 func (o *output) Write(p []byte) (int, error) {
 	before, written := len(o.text), len(p)
 	p = o.job.takeNotes(p)
-	if value, ok := bytes.CutPrefix(p, []byte(valueMark)); !ok || o.part == "html" {
+	switch value, ok := bytes.CutPrefix(p, []byte(valueMark)); {
+	case !ok || o.part == "html":
 		o.literal(p)
-	} else {
+	case value[0] == kindListStart:
+		o.listStarts = append(o.listStarts, len(o.text))
+	case value[0] == kindListEnd:
+		o.endList()
+	default:
 		source, s, _ := strings.Cut(string(value[1:]), valueMark)
 		if err := o.value(rune(value[0]), source, s); err != nil {
 			return 0, err
@@ -136,11 +172,18 @@ func (o *output) literal(p []byte) {
 		case b == '\\':
 			o.afterBackslash = true
 		case b == '"' && o.inString:
-			o.inString, o.key = false, string(o.text[o.stringStart:])
+			if o.inString, o.key = false, string(o.text[o.stringStart:]); o.placed < len(o.variables) {
+				o.place(o.decoded(o.stringStart))
+			}
 		case b == '"':
 			o.inString, o.stringStart = true, len(o.text)+1
-		case b == ',' && !o.inString:
+		case o.inString:
+		case b == ',':
 			o.key = ""
+		case b == '{' || b == '[':
+			o.path = append(o.path, o.key)
+		case b == '}' || b == ']':
+			o.path = o.path[:max(len(o.path)-1, 0)]
 		}
 		o.text = append(o.text, b)
 	}
@@ -155,62 +198,140 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		o.text = append(o.text, s...)
 		return nil
 	case kind == kindJSON && s == "null":
-		return problem(source + " is null or missing")
+		return problem(source + nullRule)
 	case kind == kindJSON:
-		return problem(source + " is a list or an object, and cannot be printed as text")
+		return problem(source + objectRule)
 	case inJSON && !o.inString:
 		o.literal([]byte(`"`))
 		defer o.literal([]byte(`"`))
 	}
-	isURL := o.part == "url" || inJSON && strings.HasSuffix(strings.ToLower(o.key), "url")
-	if kind == kindText {
-		if s, err = o.inURL(source, s, isURL); err != nil {
+	switch inURL, query := o.inURL(); {
+	case inURL && kind == kindText:
+		if s, err = o.encode(source, o.variable(fixedText, s, plain), query); err != nil {
 			return err
 		}
+	case inURL, kind == kindScalar, kind == kindEncoded:
+		o.variable(fixedText, s, plain)
+	case kind == kindEscaped:
+		s = o.variable(o.kindOf(s), s, o.markup())
+	default:
+		s = o.variable(o.kindOf(s), s, plain)
 	}
-	if kind != kindEscaped && !isURL {
-		s = o.file.markup.escape(s)
+	if kind != kindEscaped {
+		s = o.markup().escape(s)
 	}
 	if inJSON && o.file.mail { // headers and addresses
 		s = oneLine(s)
 	}
-	if inJSON {
+	o.append(s)
+	return nil
+}
+
+func (o *output) append(s string) {
+	if o.part == "json" {
 		quoted := quote(s)
 		s = string(quoted[1 : len(quoted)-1])
 	}
 	o.text = append(o.text, s...)
-	return nil
 }
 
-// inURL percent-encodes s if it starts or continues a URL. Like html/template, it keeps the delimiters of s unless s is in
-// the query or fragment.
-func (o *output) inURL(source, s string, isURL bool) (string, error) {
-	recent := o.text[max(len(o.text)-2048, 0):]
-	before := bytes.TrimRightFunc(recent, func(r rune) bool { return !endsURL(r) })
-	word := string(recent[len(before):])
-	switch o.file.markup {
-	case slack:
-		if bytes.HasSuffix(before, []byte("<")) {
-			if isURL = true; word == "" && strings.IndexAny(s, "!@#") == 0 { // would be a mention
-				return "", problem(source + " must be a URL")
-			}
-		}
-	case telegram:
-		isURL = isURL || bytes.HasSuffix(before, []byte(`href="`))
-	default:
+// decoded returns the text from an offset on, which in the part "json" must be within the open string.
+func (o *output) decoded(from int) (s string) {
+	if o.part != "json" {
+		return string(o.text[from:])
 	}
-	_, address, absolute := strings.Cut(word, "://")
+	_ = json.Unmarshal(slices.Concat([]byte(`"`), o.text[from:], []byte(`"`)), &s) // parseExtra reports invalid JSON
+	return s
+}
+
+// isURL reports whether the whole part or JSON string is a URL.
+func (o *output) isURL() bool {
+	return o.part == "url" || o.part == "json" && strings.HasSuffix(strings.ToLower(o.key), "url")
+}
+
+// markup returns the markup of the current text. Telegram parses only a message's text, and shows buttons as they are.
+func (o *output) markup() markup {
+	if o.isURL() || slices.Contains(o.path, "reply_markup") {
+		return plain
+	}
+	return o.file.markup
+}
+
+func (o *output) kindOf(s string) variableKind {
 	switch {
-	case !isURL && !absolute:
-		return s, nil
-	case strings.ContainsAny(address, "?#"), !absolute && strings.ContainsAny(strings.TrimPrefix(word, "#"), "?#"):
+	case size.IsLink(s):
+		return wholeLink
+	case slices.Contains(o.path, "data"):
+		return pushData
+	}
+	return shownText
+}
+
+// variable records printed text, and returns as much of it as the lengths allow.
+func (o *output) variable(kind variableKind, s string, m markup) string {
+	v := variable{kind: kind, length: utf8.RuneCountInString(s)}
+	o.variables = append(o.variables, v)
+	if n := o.lengths.of(len(o.variables)-1, v); n < v.length && kind != fixedText {
+		return size.Cut(s, n, size.Markup(m), ellipsisOf(o.file.limits))
+	}
+	return s
+}
+
+// place sets the text that contains the latest variables.
+func (o *output) place(in string) {
+	for ; o.placed < len(o.variables); o.placed++ {
+		o.variables[o.placed].in = in
+	}
+}
+
+// endList treats all that a range has printed as one variable, if that is a piece of one text.
+func (o *output) endList() {
+	last := len(o.listStarts) - 1
+	start := o.listStarts[last]
+	if o.listStarts = o.listStarts[:last]; o.isURL() || o.part == "json" && (!o.inString || start < o.stringStart) {
+		return
+	}
+	whole := o.decoded(start)
+	if s := o.variable(listText, whole, o.markup()); s != whole {
+		o.text = o.text[:start]
+		o.append(s + whole[len(strings.TrimRight(whole, " \n")):]) // the text after it may rely on its last line break
+	}
+}
+
+// word returns the end of the text that could be the start of a URL, and the text before it.
+func (o *output) word() (before []byte, word string) {
+	recent := o.text[max(len(o.text)-2048, 0):]
+	before = bytes.TrimRightFunc(recent, func(r rune) bool { return !endsURL(r) })
+	return before, string(recent[len(before):])
+}
+
+// inURL reports whether the next value starts or continues a URL, and whether it is in the query or fragment.
+func (o *output) inURL() (inURL, query bool) {
+	before, word := o.word()
+	if _, address, absolute := strings.Cut(word, "://"); absolute {
+		return true, strings.ContainsAny(address, "?#")
+	}
+	inURL = o.isURL() || o.file.markup == slack && bytes.HasSuffix(before, []byte("<")) ||
+		o.file.markup == telegram && bytes.HasSuffix(before, []byte(`href="`))
+	return inURL, strings.ContainsAny(strings.TrimPrefix(word, "#"), "?#")
+}
+
+var percentEscape = regexp.MustCompile(`^%[[:xdigit:]]{2}`)
+
+// encode percent-encodes a value in a URL. Like html/template, it keeps the delimiters and escapes of s unless s is in the
+// query or fragment.
+func (o *output) encode(source, s string, query bool) (string, error) {
+	switch before, word := o.word(); {
+	case o.file.markup == slack && word == "" && bytes.HasSuffix(before, []byte("<")) && strings.IndexAny(s, "!@#") == 0: // a mention
+		return "", problem(source + " must be a URL")
+	case query:
 		return strings.ReplaceAll(url.QueryEscape(s), "+", "%20"), nil
 	case scriptURL.MatchString(word+s) && !scriptURL.MatchString(word):
 		return "", problem(source + " must not be a javascript:, vbscript: or data: URL")
 	}
 	var b strings.Builder
-	for _, c := range []byte(s) {
-		if endsURL(rune(c)) {
+	for i, c := range []byte(s) {
+		if endsURL(rune(c)) || c == '%' && !percentEscape.MatchString(s[i:]) {
 			fmt.Fprintf(&b, "%%%02X", c)
 		} else {
 			b.WriteByte(c)

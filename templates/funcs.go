@@ -11,6 +11,9 @@ import (
 	"slices"
 	"strings"
 	"text/template"
+	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
 // textFunctions replaces urlquery outside HTML, so that its result is not encoded twice.
@@ -18,40 +21,55 @@ var textFunctions = template.FuncMap{"urlquery": func(args ...any) encoded {
 	return encoded(strings.ReplaceAll(template.URLQueryEscaper(args...), "+", "%20"))
 }}
 
-// functions returns the built-in functions and the application's. Go's comparisons are replaced, because they cannot
+// functions returns the built-in functions for a file, and the application's. Go's comparisons are replaced, because they cannot
 // compare 10 with 9.5.
-func functions(own map[string]any) (funcs template.FuncMap, err error) {
-	funcs = template.FuncMap{
-		"decimal": decimal, "plural": plural, "truncate": truncate, "printf": printf,
+func (f *file) functions(own map[string]any) template.FuncMap {
+	funcs := template.FuncMap{
+		"decimal": decimal, "truncate": f.truncate, "printf": printf, "default": orDefault, "linebreaks": linebreaks,
 		"raw": func(s string) htmltemplate.HTML { return htmltemplate.HTML(s) },
 		"eq":  func(a any, b ...any) bool { return slices.ContainsFunc(b, func(b any) bool { return equal(a, b) }) },
 		"ne":  func(a, b any) bool { return !equal(a, b) },
 		"lt":  ordered(-1), "le": ordered(-1, 0), "gt": ordered(1), "ge": ordered(0, 1),
 	}
+	maps.Copy(funcs, f.formats().functions())
+	maps.Copy(funcs, guards)
 	maps.Copy(funcs, own)
-	maps.Copy(funcs, template.FuncMap{"_mark": mark, "_present": present, "_list": list})
+	return funcs
+}
+
+func (f *file) formats() formats { return formats{language: f.language, gsm: f.limits == size.SMS} }
+
+func checkFunctions(own map[string]any) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("invalid Funcs: %v", p)
 		}
 	}()
-	template.New("").Funcs(funcs) // panics if one is invalid
-	return funcs, nil
+	template.New("").Funcs(own) // panics if one is invalid
+	return nil
 }
 
-func present(source string, value any) (any, error) {
-	if value == nil {
-		return nil, problem(source + " is null or missing")
+// orDefault differs from Go's "or" in that 0 and false are values.
+func orDefault(fallback, value any) any {
+	if v := reflect.ValueOf(value); !v.IsValid() || v.Kind() == reflect.String && v.Len() == 0 {
+		return fallback
 	}
-	return value, nil
+	return value
 }
 
-// list refuses a number, with which a caller could make range run for hours.
-func list(source string, value any) (any, error) {
-	if _, ok := value.(int); ok {
-		return nil, problem(source + " must be a list")
+// lines is text whose line breaks are kept in HTML.
+type lines string
+
+var lineBreak = regexp.MustCompile(`\r\n|[\r\n]`)
+
+func linebreaks(value any) any {
+	switch value := value.(type) {
+	case string:
+		return lines(value)
+	case escaped:
+		return lines(value)
 	}
-	return value, nil
+	return value
 }
 
 // numeral limits the size of a number, because big.Rat expands the exponent.
@@ -92,10 +110,10 @@ func equal(a, b any) bool {
 func ordered(accepted ...int) func(a, b any) (bool, error) {
 	return func(a, b any) (bool, error) {
 		order, ok := compare(a, b)
-		if !ok {
+		if !ok && a != nil && b != nil { // a missing variable is neither less nor greater
 			return false, problem("needs two numbers or two strings")
 		}
-		return slices.Contains(accepted, order), nil
+		return ok && slices.Contains(accepted, order), nil
 	}
 }
 
@@ -121,16 +139,22 @@ func plural(count any, one, other string) (string, error) {
 	return other, nil
 }
 
-// truncate also accepts a digest item's rendered text. If it cuts that, the rest is escaped, because its markup may be broken.
-func truncate(characters int, value any) (any, error) {
+// truncate also accepts a digest item's rendered text, whose markup it keeps intact.
+func (f *file) truncate(characters int, value any) (any, error) {
 	v := reflect.ValueOf(value)
 	if v.Kind() != reflect.String {
 		return nil, problem("needs a string")
 	}
-	if runes := []rune(v.String()); len(runes) > characters {
-		return string(runes[:max(characters-1, 0)]) + "…", nil
+	s, ellipsis := v.String(), ellipsisOf(f.limits)
+	switch _, rendered := value.(escaped); {
+	case utf8.RuneCountInString(s) <= characters, strings.Contains(s, noteMark):
+		return value, nil
+	case rendered:
+		return escaped(size.Cut(s, characters, size.Markup(f.markup), ellipsis)), nil
+	case size.IsLink(s): // the label of a link
+		return string([]rune(s)[:max(characters-utf8.RuneCountInString(ellipsis), 0)]) + ellipsis, nil
 	}
-	return value, nil
+	return size.Cut(s, characters, size.Plain, ellipsis), nil
 }
 
 // printf fails where fmt would print an error, such as %!f(int=10), into a customer's message.

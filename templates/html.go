@@ -4,8 +4,11 @@ import (
 	"errors"
 	htmltemplate "html/template"
 	"io"
+	"strings"
 	"text/template"
 	"text/template/parse"
+
+	"golang.org/x/net/html"
 )
 
 // buildHTML returns the part "html". It may modify the definitions, which are already rewritten by guard.
@@ -31,4 +34,15 @@ func finishHTML(printed string) string { return printed }
 func isHTML(*parse.Tree) bool { return false }
 
 // textOf returns the text and links of a page.
-func textOf(page string) string { return wordsOf(page) }
+func textOf(page string) string {
+	var words []string
+	hidden := false
+	for tokens := html.NewTokenizer(strings.NewReader(page)); tokens.Next() != html.ErrorToken; {
+		t := tokens.Token()
+		if t.Type == html.TextToken && !hidden {
+			words = append(words, strings.Fields(t.Data)...)
+		}
+		hidden = t.Type == html.StartTagToken && t.Data == "style"
+	}
+	return strings.Join(words, " ")
+}

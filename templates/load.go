@@ -9,13 +9,14 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"text/template"
 	"text/template/parse"
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
 const (
@@ -35,11 +36,15 @@ var defaultMarkup = map[string]markup{"email": plain, "sms": plain, "push": plai
 type library struct {
 	sources map[string]string // by path
 	locale  string
-	schemes []string // Config.URLSchemes
+	funcs   map[string]any // Config.Funcs
+	schemes []string       // Config.URLSchemes
 	// files and layouts are keyed by directory and lowercase stem, as in "mention/email.de".
 	files   map[string]*file
 	layouts map[string]trees
 	names   map[string]bool
+	// locales has the endings of the keys by what precedes them, as in "mention/email": {"de", "fr"}.
+	locales   map[string][]string
+	catalogue *locale.Catalogue
 	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
 	warnings []string
 	cache    cache
@@ -47,13 +52,17 @@ type library struct {
 
 // file is a template for one channel and locale.
 type file struct {
-	path   string
-	markup markup
-	mail   bool
-	push   bool
-	parts  map[string]executor
+	path     string
+	language string // "" if neither the name nor Config.Locale gives one
+	markup   markup
+	limits   size.Format // "" if only a message's members can reveal them
+	mail     bool
+	push     bool
+	parts    map[string]executor
 	// bare has the parts without the layout, for an item of a combined digest.
 	bare map[string]executor
+	// wrapsText is true if the layout has its own text around the part "text".
+	wrapsText bool
 }
 
 type executor interface {
@@ -80,7 +89,7 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 		info, err := fs.Stat(fsys, name)
 		if err == nil && info.IsDir() {
 			err = readSources(fsys, name, into)
-		} else if err == nil && strings.EqualFold(path.Ext(name), extension) {
+		} else if err == nil && (strings.EqualFold(path.Ext(name), extension) || locale.IsCatalogue(name)) {
 			var source []byte
 			source, err = fs.ReadFile(fsys, name)
 			into[name] = strings.ReplaceAll(strings.TrimPrefix(string(source), "\uFEFF"), "\r\n", "\n")
@@ -92,21 +101,28 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 	return nil
 }
 
-func load(cfg Config, sources map[string]string) (*library, error) {
-	l := &library{sources: sources, locale: cfg.Locale, schemes: cfg.URLSchemes, files: map[string]*file{}, layouts: map[string]trees{}, names: map[string]bool{}}
-	funcs, err := functions(cfg.Funcs)
-	if err != nil {
+func load(cfg Config, sources map[string]string) (l *library, err error) {
+	if err := checkFunctions(cfg.Funcs); err != nil {
 		return nil, err
 	}
-	parsed, paths := map[string]trees{}, map[string]string{}
+	l = &library{
+		sources: sources, locale: cfg.Locale, funcs: cfg.Funcs, schemes: cfg.URLSchemes,
+		files: map[string]*file{}, layouts: map[string]trees{}, names: map[string]bool{}, locales: map[string][]string{},
+	}
+	parsed, paths, catalogues := map[string]trees{}, map[string]string{}, map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(sources)) {
+		if locale.IsCatalogue(name) {
+			catalogues[name] = sources[name]
+			continue
+		}
 		dir, stem := path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension)
 		key := path.Join(dir, stem)
 		if paths[key] != "" {
 			return nil, fmt.Errorf("%s and %s are for the same channel and locale", paths[key], name)
 		}
 		paths[key] = name
-		defined, err := parseFile(name, sources[name], funcs)
+		l.addLocale(key)
+		defined, err := l.parseFile(name, sources[name])
 		switch {
 		case err != nil:
 			return nil, err
@@ -120,15 +136,16 @@ func load(cfg Config, sources map[string]string) (*library, error) {
 			parsed[key], l.names[dir] = defined, true
 		}
 	}
-	if len(parsed) == 0 && !cfg.Reload {
+	if len(parsed)+len(catalogues) == 0 && !cfg.Reload {
 		return nil, errors.New("found no templates, such as welcome/email.tmpl")
 	}
+	l.catalogue, l.warnings = locale.Load(catalogues)
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
-		if l.files[key], err = l.compile(paths[key], parsed[key], l.layoutOf(key), funcs); err != nil {
+		if l.files[key], err = l.compile(paths[key], key, parsed[key], l.layoutOf(key)); err != nil {
 			return nil, err
 		}
 	}
-	return l, l.addCombined(funcs)
+	return l, l.addCombined()
 }
 
 // normalize makes file names, channels and locales comparable.
@@ -141,13 +158,13 @@ func baseOf(name string) string {
 }
 
 // parseFile returns a file's definitions. Text outside them is defined under the file's name.
-func parseFile(name, source string, funcs template.FuncMap) (trees, error) {
+func (l *library) parseFile(name, source string) (trees, error) {
 	for i, line := range strings.Split(source, "\n") {
 		if !utf8.ValidString(line) || strings.Contains(line, valueMark) {
 			return nil, fmt.Errorf("%s:%d: must be UTF-8 text without NUL characters", name, i+1)
 		}
 	}
-	t, err := template.New(name).Funcs(funcs).Parse(source)
+	t, err := template.New(name).Funcs(new(file).functions(l.funcs)).Parse(source)
 	if err != nil {
 		return nil, errors.New(strings.TrimPrefix(err.Error(), "template: "))
 	}
@@ -160,39 +177,51 @@ func parseFile(name, source string, funcs template.FuncMap) (trees, error) {
 	return defined, nil
 }
 
-// suffixes returns the endings of the stems to try for a locale: ".de-ch", ".de", the default's, and "".
-func (l *library) suffixes(locale string) (all []string) {
-	for _, tag := range []string{normalize(locale), normalize(l.locale)} {
-		for ; tag != ""; tag = tag[:max(strings.LastIndexByte(tag, '-'), 0)] {
-			all = append(all, "."+tag)
-		}
+func (l *library) addLocale(key string) {
+	if ending := path.Ext(key); ending != "" {
+		stem := strings.TrimSuffix(key, ending)
+		l.locales[stem] = append(l.locales[stem], ending[1:])
 	}
-	return append(all, "")
+}
+
+// nearest returns the key, among those that start with stem, for a reader of a locale. After the reader's language, it tries
+// the default one. The result may not exist.
+func (l *library) nearest(stem, wanted string, stemExists bool) string {
+	named := l.locales[stem]
+	if len(named) == 0 {
+		return stem
+	}
+	// A file without a locale is in the default language, and may be nearer than a regional one.
+	all, usual := named, normalize(cmp.Or(l.locale, "en"))
+	if stemExists && !slices.ContainsFunc(named, func(tag string) bool { return strings.HasPrefix(usual+"-", tag+"-") }) {
+		all = append(slices.Clip(named), usual)
+	}
+	i := locale.Nearest(wanted, all)
+	if i < 0 {
+		i = locale.Nearest(l.locale, all)
+	}
+	if i < 0 || i == len(named) {
+		return stem
+	}
+	return stem + "." + named[i]
 }
 
 // layoutOf returns the nearest layout in the file's own language, so that a message never mixes two.
 func (l *library) layoutOf(key string) trees {
-	suffixes := l.suffixes(strings.TrimPrefix(path.Ext(key), "."))
 	for dir := path.Dir(key); ; dir = path.Dir(dir) {
-		for _, suffix := range suffixes {
-			if found := l.layouts[path.Join(dir, layout+suffix)]; found != nil {
-				return found
-			}
-		}
-		if dir == "." {
-			return nil
+		stem := path.Join(dir, layout)
+		if found := l.layouts[l.nearest(stem, strings.TrimPrefix(path.Ext(key), "."), l.layouts[stem] != nil)]; found != nil || dir == "." {
+			return found
 		}
 	}
 }
 
 // find tries every locale for PUSH.ios, and then for PUSH.
-func (l *library) find(name string, channel notifyq.Channel, locale string) (*file, error) {
-	suffixes := l.suffixes(locale)
+func (l *library) find(name string, channel notifyq.Channel, wanted string) (*file, error) {
 	for stem := normalize(string(channel)); stem != ""; stem = strings.TrimSuffix(stem, cmp.Or(path.Ext(stem), stem)) {
-		for _, suffix := range suffixes {
-			if f := l.files[name+"/"+stem+suffix]; f != nil {
-				return f, nil
-			}
+		key := name + "/" + stem
+		if f := l.files[l.nearest(key, wanted, l.files[key] != nil)]; f != nil {
+			return f, nil
 		}
 	}
 	if !l.names[name] {
@@ -202,26 +231,46 @@ func (l *library) find(name string, channel notifyq.Channel, locale string) (*fi
 }
 
 // compile turns the definitions of the named file into its parts.
-func (l *library) compile(name string, own, shared trees, funcs template.FuncMap) (f *file, err error) {
-	base := baseOf(path.Base(name))
-	if outside := own[name]; outside != nil {
-		part := "text"
-		if base == "inbox" {
-			part = "body"
-		}
-		if own["subject"] != nil && own["html"] == nil && isHTML(outside) {
-			part = "html"
-		} else if own["text"] != nil || own["body"] != nil || own["html"] != nil {
-			return nil, fmt.Errorf("%s: has text outside its definitions", location(outside, outside.Root))
-		}
-		own[part] = outside
-		delete(own, name)
+func (l *library) compile(name, key string, own, shared trees) (f *file, err error) {
+	base, outside := baseOf(path.Base(name)), own[name]
+	if outside == nil {
+		return l.compileParts(name, key, own, shared)
 	}
-	f = &file{path: name, mail: own["subject"] != nil, push: base == "push", parts: map[string]executor{}, bare: map[string]executor{}}
+	delete(own, name)
+	if (own["subject"] != nil || base == "email") && own["html"] == nil && isHTML(outside) {
+		asHTML := maps.Clone(own)
+		asHTML["html"] = outside
+		if f, err = l.compileParts(name, key, asHTML, shared); err == nil || own["text"] != nil {
+			return f, err
+		}
+		// It loaded as text in earlier releases.
+		l.warnings = append(l.warnings, fmt.Sprintf("%s: is sent as plain text, because its HTML has a mistake: %v", name, err))
+	}
+	switch {
+	case own["text"] != nil || own["body"] != nil || own["html"] != nil:
+		return nil, fmt.Errorf("%s: has text outside its definitions", location(outside, outside.Root))
+	case base == "inbox":
+		own["body"] = outside
+	default:
+		own["text"] = outside
+	}
+	return l.compileParts(name, key, own, shared)
+}
+
+func (l *library) compileParts(name, key string, own, shared trees) (f *file, err error) {
+	base := baseOf(path.Base(name))
+	f = &file{
+		path: name, language: l.locale, mail: own["subject"] != nil, push: base == "push",
+		parts: map[string]executor{}, bare: map[string]executor{},
+	}
+	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
+		f.language = ending
+	}
 	if f.markup, err = markupOf(base, own); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	all := trees{}
+	f.limits, f.wrapsText = declaredLimits(base, f.markup, own), f.mail && shared["text"] != nil
+	all, funcs := trees{}, f.functions(l.funcs)
 	maps.Copy(all, shared)
 	maps.Copy(all, own)
 	if err := checkCalls(own, all, shared); err != nil {
@@ -249,6 +298,29 @@ func (l *library) compile(name string, own, shared trees, funcs template.FuncMap
 	return f, nil
 }
 
+// declaredLimits returns the limits that a file names or implies, or "".
+func declaredLimits(base string, m markup, own trees) size.Format {
+	if declared := declaration(own["limits"]); declared != "" {
+		return declared
+	}
+	if own["subject"] != nil {
+		return cmp.Or(limitsByName[base], unlimited)
+	}
+	return cmp.Or(limitsByName[base], limitsByName[string(m)])
+}
+
+// declaration returns "" unless a definition only names limits. Any other may be the application's own.
+func declaration(limits *parse.Tree) size.Format {
+	if limits == nil {
+		return ""
+	}
+	name := strings.TrimSpace(limits.Root.String())
+	if size.Format(name) == unlimited {
+		return unlimited
+	}
+	return limitsByName[name]
+}
+
 func markupOf(base string, own trees) (markup, error) {
 	m, known := defaultMarkup[base]
 	if declared := own["markup"]; declared != nil {
@@ -264,7 +336,7 @@ func markupOf(base string, own trees) (markup, error) {
 
 // checkCalls finds misspelled names, which Go reports only when a branch runs, or not at all.
 func checkCalls(own, all, shared trees) (err error) {
-	called := map[string]bool{"markup": true}
+	called := map[string]bool{"markup": true, "limits": declaration(own["limits"]) != ""}
 	for _, defined := range []trees{all, shared} {
 		for name, tree := range defined {
 			wrapsContent := false
@@ -286,7 +358,11 @@ func checkCalls(own, all, shared trees) (err error) {
 		}
 	}
 	for name, tree := range own {
-		if !called[name] && !slices.Contains(partNames, name) {
+		switch {
+		case called[name] || slices.Contains(partNames, name):
+		case name == "limits":
+			err = fmt.Errorf(`%s: "limits" must be sms, push, inbox, slack, telegram or none`, location(tree, tree.Root))
+		default:
 			err = fmt.Errorf("%s: %q is never used, and is not one of %s", location(tree, tree.Root), name, strings.Join(partNames, ", "))
 		}
 	}
@@ -306,7 +382,7 @@ func (l *library) build(part string, all trees, funcs template.FuncMap) (executo
 		if name == "content" {
 			trim(copies[name].Root.Nodes)
 		}
-		walk(copies[name].Root, func(node parse.Node) { guard(part, node) })
+		guard(part, copies[name].Root)
 	}
 	if part == "html" {
 		t, err := buildHTML(copies, funcs, l.schemes)
@@ -343,44 +419,20 @@ func walk(list *parse.ListNode, visit func(parse.Node)) {
 	}
 	for _, node := range list.Nodes {
 		visit(node)
-		var branch parse.BranchNode
-		switch node := node.(type) {
-		case *parse.IfNode:
-			branch = node.BranchNode
-		case *parse.RangeNode:
-			branch = node.BranchNode
-		case *parse.WithNode:
-			branch = node.BranchNode
-		}
-		walk(branch.List, visit)
-		walk(branch.ElseList, visit)
+		walk(branchOf(node).List, visit)
+		walk(branchOf(node).ElseList, visit)
 	}
 }
 
-// guard sends every printed value through a function, as html/template does, so that an author cannot forget to escape one.
-func guard(part string, node parse.Node) {
+// branchOf returns the zero value for a statement that contains no others.
+func branchOf(node parse.Node) parse.BranchNode {
 	switch node := node.(type) {
+	case *parse.IfNode:
+		return node.BranchNode
 	case *parse.RangeNode:
-		if _, literal := node.Pipe.Cmds[0].Args[0].(*parse.NumberNode); !literal {
-			pipeTo(node.Pipe, "_list")
-		}
-	case *parse.ActionNode:
-		last := node.Pipe.Cmds[len(node.Pipe.Cmds)-1].Args[0].String()
-		switch {
-		case len(node.Pipe.Decl) > 0: // an assignment prints nothing
-		case part != "html":
-			pipeTo(node.Pipe, "_mark")
-		case last != "html" && last != "urlquery": // html/template accepts these only at the end
-			pipeTo(node.Pipe, "_present")
-		}
+		return node.BranchNode
+	case *parse.WithNode:
+		return node.BranchNode
 	}
-}
-
-// pipeTo appends a call whose first argument describes the pipeline, for errors.
-func pipeTo(pipe *parse.PipeNode, function string) {
-	source := location(nil, pipe) + ": " + pipe.Cmds[0].String()
-	pipe.Cmds = append(pipe.Cmds, &parse.CommandNode{NodeType: parse.NodeCommand, Pos: pipe.Pos, Args: []parse.Node{
-		parse.NewIdentifier(function).SetPos(pipe.Pos),
-		&parse.StringNode{NodeType: parse.NodeString, Pos: pipe.Pos, Quoted: strconv.Quote(source), Text: source},
-	}})
+	return parse.BranchNode{}
 }

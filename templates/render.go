@@ -8,13 +8,17 @@ import (
 	"fmt"
 	htmltemplate "html/template"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -52,12 +56,18 @@ func (m members) withoutNoLink() members {
 // job is the state of rendering one notification or digest.
 type job struct {
 	*library
-	channel notifyq.Channel
-	userID  string
-	zone    string
-	link    link
+	channel   notifyq.Channel
+	userID    string
+	zone      string
+	link      link
+	sensitive bool // it is never shortened
+
+	language string // of a digest's own words
 
 	notes []note
+	// The file that is running, and the HTML that its text may be derived from.
+	file *file
+	page executor
 
 	// What the templates have read.
 	usedUser, usedZone, usedLink, usedItems bool
@@ -111,14 +121,32 @@ func (v *view) Date(layout string, value any) (string, error) {
 	if !ok {
 		s, _ := value.(string)
 		if day, err := time.Parse(time.DateOnly, s); err == nil {
-			return day.Format(layout), nil
+			return v.job.file.formats().date(day, layout), nil
 		}
 		if t, ok = parseTime(s); !ok {
 			return "", problem("needs a time such as 2030-01-31T08:00:00Z, or a date such as 2030-01-31")
 		}
 	}
 	v.job.usedZone = true
-	return t.In(cmp.Or(timing.Zone(v.job.zone), time.UTC)).Format(layout), nil
+	return v.job.file.formats().date(t.In(cmp.Or(timing.Zone(v.job.zone), time.UTC)), layout), nil
+}
+
+// TextFromHTML returns the text and links of the part "html".
+func (v *view) TextFromHTML() (string, error) {
+	j, left := v.job, maxRenderedBytes
+	page := j.page
+	if page == nil {
+		return "", problem(`needs the part "html", and cannot be used in it`)
+	}
+	j.page = nil
+	defer func() { j.page = page }()
+	out := &output{job: j, part: "html", file: j.file, left: &left}
+	if err := page.Execute(out, v); errors.Is(err, errTooLarge) {
+		return "", errTooLarge
+	} else if err != nil {
+		return "", nil //nolint:nilerr // the part "html" reports it, with its place
+	}
+	return textOf(finishHTML(string(out.text))), nil
 }
 
 // parseTime accepts RFC 3339, and the forms of PostgreSQL and strftime. A time without an offset would be ambiguous.
@@ -140,55 +168,86 @@ func (j *job) single(payload []byte, scheduledAt time.Time) (members, error) {
 	if err != nil {
 		return nil, err
 	}
-	rendered, err := f.render(f.parts, j.view(m, scheduledAt))
+	rendered, _, err := j.alone(f, j.view(m, scheduledAt), m.kept) // the provider may accept more than the limits say
 	return rendered.with(m.kept), err
 }
 
-// render runs f.parts or f.bare. It omits the parts that are empty.
-func (f *file) render(parts map[string]executor, v *view) (members, error) {
-	rendered, left := members{}, maxRenderedBytes
+// alone is fit for a message that is not combined with others.
+func (j *job) alone(f *file, v *view, kept members) (members, *size.Excess, error) {
+	if j.sensitive {
+		return j.fit(f, v, kept, nil)
+	}
+	return j.fit(f, v, kept, allSteps)
+}
+
+// A draft is the result of running a file once.
+type draft struct {
+	members
+	variables []variable
+}
+
+// run executes f.parts or f.bare. It omits the parts that are empty.
+func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (draft, error) {
+	d, left := draft{members: members{}}, maxRenderedBytes
 	for _, part := range partNames {
 		if parts[part] == nil {
 			continue
 		}
-		out := &output{job: v.job, part: part, file: f, left: &left}
-		if err := parts[part].Execute(out, v); err != nil {
-			return nil, describe(f, err)
-		}
-		switch s := strings.TrimSpace(string(out.text)); {
-		case s == "":
-		case part == "json":
-			extra, err := parseExtra([]byte(s))
-			if err != nil {
-				return nil, fmt.Errorf(`%s: "json" %w`, f.path, err)
-			}
-			rendered = extra.with(rendered)
+		switch j.file, j.page = f, parts["html"]; {
 		case part == "html":
-			rendered[part] = quote(finishHTML(s))
-		case part == "subject":
-			rendered[part] = quote(shorten(oneLine(s), maxSubjectBytes))
-		case part == "title":
-			rendered[part] = quote(oneLine(s))
-		case part == "url" && f.push: // push services have no link of their own
-			rendered["data"] = members{part: quote(s)}.encode()
-		default:
-			rendered[part] = quote(s)
+			j.page = nil
+		case f.wrapsText: // it has its own header and footer
+			j.page = f.bare["html"]
+		}
+		out := &output{draft: &d, placed: len(d.variables), job: j, part: part, file: f, lengths: most, left: &left}
+		if err := parts[part].Execute(out, v); err != nil {
+			return draft{}, describe(f, err)
+		}
+		s := strings.TrimSpace(string(out.text))
+		if part == "subject" || part == "title" {
+			s = oneLine(s)
+		}
+		out.place(s)
+		if err := j.setPart(&d, f, part, s); err != nil {
+			return draft{}, err
 		}
 	}
-	if len(rendered) == 0 {
-		return nil, fmt.Errorf("%s: the rendered message is empty", f.path)
+	if len(d.members) == 0 {
+		return draft{}, fmt.Errorf("%s: the rendered message is empty", f.path)
 	}
 	if f.markup == telegram {
-		rendered = rendered.with(members{"telegram": []byte(`{"parse_mode":"HTML"}`)})
+		d.members = d.with(members{"telegram": []byte(`{"parse_mode":"HTML"}`)})
 	}
-	return rendered, nil
+	return d, nil
+}
+
+func (j *job) setPart(d *draft, f *file, part, s string) error {
+	switch {
+	case s == "":
+	case part == "json":
+		extra, err := parseExtra([]byte(s))
+		if err != nil {
+			return fmt.Errorf(`%s: "json" %w`, f.path, err)
+		}
+		d.members = extra.with(d.members)
+	case part == "html":
+		d.members[part] = quote(finishHTML(s))
+	case part == "subject" && len(s) > maxSubjectBytes:
+		j.shortened(size.Excess{Field: part, Rule: fmt.Sprintf("must be at most %d bytes", maxSubjectBytes)})
+		d.members[part] = quote(shorten(s, maxSubjectBytes))
+	case part == "url" && f.push: // push services have no link of their own
+		d.members["data"] = members{part: quote(s)}.encode()
+	default:
+		d.members[part] = quote(s)
+	}
+	return nil
 }
 
 func shorten(s string, maxBytes int) string {
 	if len(s) <= maxBytes {
 		return s
 	}
-	return strings.ToValidUTF8(s[:maxBytes-len("…")], "") + "…"
+	return size.Cut(s, utf8.RuneCountInString(strings.ToValidUTF8(s[:maxBytes-len("…")], ""))+1, size.Plain, "…")
 }
 
 func parseExtra(object []byte) (members, error) {
@@ -251,17 +310,21 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 	}
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
-	key := cacheKey{file: f, locale: m.locale, data: string(m.data), minute: now.Unix(), item: n.Digest != nil}
+	key := cacheKey{file: f, locale: m.locale, data: string(m.data), minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
+	if f.limits != unlimited { // kept members count towards the limits, but each browser has its own subscription
+		key.kept = string(m.kept.with(members{"subscription": strconv.AppendBool(nil, m.kept["subscription"] != nil)}).encode())
+	}
 	if result, ok := l.cache.get(key, m.user, n.TimeZone); ok {
 		return result, nil
 	}
-	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone}
+	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone, sensitive: n.Sensitive}
 	v, item := j.view(m, now), notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
 	try := func() (alone, whole members, err error) {
-		if alone, err = f.render(f.parts, v); err == nil && key.item {
+		alone, excess, err := j.alone(f, v, m.kept)
+		if err == nil && key.item {
 			whole, err = j.digest("", []notifyq.DigestItem{item, item})
 		}
-		return alone, whole, err
+		return alone, whole, cmp.Or(err, j.refusal(f, excess))
 	}
 	alone, whole, err := try()
 	result := checked{alone, j.usedLink && (alone.printsNoLink() || whole.printsNoLink())}
@@ -280,15 +343,28 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 	return result, nil
 }
 
+// refusal returns the faults that stop a job only at scheduling.
+func (j *job) refusal(f *file, excess *size.Excess) error {
+	switch i := slices.IndexFunc(j.notes, func(n note) bool { return n.refused }); {
+	case i >= 0:
+		return errors.New(j.notes[i].text)
+	case excess == nil:
+		return nil
+	case j.sensitive:
+		return fmt.Errorf("%s: %s %s, and a sensitive message is never shortened", f.path, excess.Field, excess.Rule)
+	}
+	return fmt.Errorf("%s: %s %s, and shortening its variables is not enough", f.path, excess.Field, excess.Rule)
+}
+
 const maxCacheBytes = 4 << 20
 
 // cacheKey has the variables' values, not only their names, because a value can select a branch that needs another
 // variable. It has the user and the zone only if the template read them.
 type cacheKey struct {
 	file               *file
-	locale, data       string
+	locale, data, kept string
 	minute             int64
-	item               bool
+	item, sensitive    bool
 	usedUser, usedZone bool
 	user               user
 	zone               string
@@ -326,14 +402,14 @@ func (c *cache) get(key cacheKey, u user, zone string) (checked, bool) {
 
 // put empties a full cache. It keeps the newest entry at any size, because the next job probably needs it.
 func (c *cache) put(key cacheKey, result checked) {
-	size := 512 + len(key.data) + len(key.user.ID) + len(key.user.Name)
+	weight := 512 + len(key.data) + len(key.kept) + len(key.user.ID) + len(key.user.Name)
 	for _, value := range result.rendered {
-		size += len(value)
+		weight += len(value)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.bytes += size; c.entries == nil || c.bytes > maxCacheBytes {
-		c.entries, c.bytes = map[cacheKey]checked{}, size
+	if c.bytes += weight; c.entries == nil || c.bytes > maxCacheBytes {
+		c.entries, c.bytes = map[cacheKey]checked{}, weight
 	}
 	c.entries[key] = result
 }

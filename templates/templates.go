@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -29,13 +30,16 @@ const (
 	// logEvery keeps a campaign that cannot be rendered from flooding the log.
 	logEvery  = time.Minute
 	maxLogged = 1000
+	// maxWarnings leaves room for the provider's in a job's warning.
+	maxWarnings = 3
 )
 
 // Config configures a [Set].
 type Config struct {
 	// FS has a directory for each template, and the layouts. It is required. Use fs.Sub to remove an embed.FS's prefix.
 	FS fs.FS
-	// Locale is tried after a job's own locale, and before the files that name no locale.
+	// Locale is the default language, and English if it is empty. It is tried after a job's own locale. It is also the language
+	// of the files that name no locale.
 	Locale string
 	// URLSchemes lists the schemes, such as "shop", that a variable may give a link in HTML. These are always allowed: http,
 	// https, mailto, tel, sms, cid and webcal.
@@ -50,7 +54,8 @@ type Config struct {
 
 // Set is a set of parsed templates. It is safe for concurrent use.
 type Set struct {
-	cfg Config
+	words // for the unsubscribe and preference pages
+	cfg   Config
 
 	mu      sync.Mutex
 	library *library
@@ -58,6 +63,9 @@ type Set struct {
 	readAt  time.Time
 	logged  map[string]time.Time // by error
 }
+
+// words keeps the embedded field unexported.
+type words = locale.Source
 
 // New parses every file. Its error names the file and line of the first mistake.
 func New(cfg Config) (*Set, error) {
@@ -71,6 +79,10 @@ func New(cfg Config) (*Set, error) {
 		cfg.Logger = slog.Default()
 	}
 	s := &Set{cfg: cfg}
+	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
+		l, _ := s.current() // while a file is broken, it is the previous version
+		return l.catalogue, l.locale
+	})
 	if _, err := s.current(); err != nil {
 		return nil, fmt.Errorf("templates: %w", err)
 	}
@@ -90,6 +102,9 @@ func (s *Set) current() (*library, error) {
 		var loaded *library
 		if loaded, s.err = load(s.cfg, sources); s.err == nil {
 			s.library = loaded
+			for _, warning := range loaded.warnings {
+				s.cfg.Logger.Warn("template.load_warning", "warning", warning)
+			}
 		}
 	}
 	return s.library, s.err
@@ -139,8 +154,8 @@ func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) er
 	return &notifyq.InvalidError{Field: "Payload", Rule: err.Error()}
 }
 
-// Render returns n's payload as it would be sent without an unsubscribe link. It reads n's Channel, Payload, User, TimeZone and
-// Digest, and returns a payload without a template unchanged. It also verifies that the template works with a link, and in
+// Render returns n's payload as it would be sent without an unsubscribe link. It reads n's Channel, Payload, User, TimeZone,
+// Sensitive and Digest, and returns a payload without a template unchanged. It also verifies that the template works with a link, and in
 // a digest if n is an item. Every error is a *notifyq.InvalidError, and contains no variable's value.
 //
 // Results are cached, so a batch of jobs with the same variables is rendered once.
@@ -177,8 +192,11 @@ func (s *Set) render(n notifyq.Notification, refuseLink bool) (json.RawMessage, 
 // Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
 // cannot render a job, it logs the reason and returns an error that keeps the job pending without using an attempt.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
-	err := s.prepare(d)
+	notes, err := s.prepare(d)
 	if err == nil {
+		for _, n := range notes[:min(len(notes), maxWarnings)] {
+			content.Warn(ctx, n.text)
+		}
 		return nil
 	}
 	if s.shouldLog(err.Error()) {
@@ -200,16 +218,16 @@ func (s *Set) shouldLog(reason string) bool {
 	return true
 }
 
-func (s *Set) prepare(d *notifyq.Delivery) error {
+func (s *Set) prepare(d *notifyq.Delivery) ([]note, error) {
 	digest := isSummary(d)
 	if !digest && !content.IsTemplate(d.Payload) {
-		return nil
+		return nil, nil
 	}
 	l, err := s.current()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	j := &job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL)}
+	j := &job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
 	var rendered members
 	if digest {
 		rendered, err = j.digest(d.DigestKey, d.Items)
@@ -221,11 +239,11 @@ func (s *Set) prepare(d *notifyq.Delivery) error {
 	case d.Essential || d.Sensitive: // a shared layout's footer must not hold back a password reset
 		rendered = rendered.withoutNoLink()
 	default:
-		return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
+		return nil, fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
 			"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
 	}
 	if err == nil && rendered != nil {
 		d.Payload = rendered.payload()
 	}
-	return err
+	return j.notes, err
 }

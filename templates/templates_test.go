@@ -116,7 +116,7 @@ func TestFunctionsAndExactNumbers(t *testing.T) {
 		`{{eq .Data.s "a" "Grüße"}} {{ne .Data.zero "0"}} {{not .Data.zero}}`:            "true true true",
 		`{{decimal 2 .Data.zero}} {{decimal 1 "2.25"}} {{plural .Data.zero "a" "b"}}`:    "0.00 2.3 b",
 		`{{.Date "Jan 2 15:04" .Data.at}}, {{.Date "Jan 2" .Data.day}}`:                  "Feb 1 08:30, Jan 31",
-		`{{truncate 4 .Data.s}} {{or (index .Data "x") "none"}} {{range 2}}{{.}}{{end}}`: "Grü… none 01",
+		`{{truncate 4 .Data.s}} {{or (index .Data "x") "none"}} {{range 2}}{{.}}{{end}}`: "G... none 01",
 		`{{$a := .Data.s}}{{$a}} {{.User.ID}} {{.User.Name}} {{.Locale}} {{.Template}}`:  "Grüße u1 Ann de-CH t",
 		`a{{with .UnsubscribeURL}}hidden{{end}}`:                                         "a",
 	} {

@@ -11,12 +11,12 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/templates"
 )
 
 const (
-	maxItemBytes = 16 << 10
 	// A string of minSharedBytes is stored once if minSharers users get it. A payload may have 50 references.
 	minSharers     = 10
 	minSharedBytes = 1024
@@ -46,7 +46,7 @@ type shape struct {
 }
 
 // of returns the payload of a job, and about its size with shared strings.
-func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []byte, size int, err error) {
+func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []byte, expanded int, err error) {
 	s, err := p.shape(u, to.channel, digest)
 	if err != nil {
 		return nil, 0, err
@@ -106,7 +106,9 @@ func (p *payloads) template(u *User, member string, variables []byte) []byte {
 }
 
 func (p *payloads) render(u *User, channel notifyq.Channel, s shape, digest *notifyq.Digest) ([]byte, error) {
-	rendered, err := p.set.Render(notifyq.Notification{Channel: channel, Payload: s.payload(u), TimeZone: u.TimeZone, Digest: digest})
+	rendered, err := p.set.Render(notifyq.Notification{
+		Channel: channel, Payload: s.payload(u), TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive,
+	})
 	return rendered, renamed("Template", err)
 }
 
@@ -180,8 +182,8 @@ func (p *payloads) item(u *User) ([]byte, error) {
 		return nil, invalid(field, "must give the inbox item a title or a body, as strings")
 	}
 	switch link, err := url.Parse(parts.URL); {
-	case len(item) > maxItemBytes:
-		return nil, invalid(field, fmt.Sprintf("must keep the inbox item within %d bytes", maxItemBytes))
+	case len(item) > size.InboxBytes:
+		return nil, invalid(field, fmt.Sprintf("must keep the inbox item within %d bytes", size.InboxBytes))
 	case err != nil || link.Scheme == "javascript" || link.Scheme == "vbscript" || link.Scheme == "data":
 		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
 	}

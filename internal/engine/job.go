@@ -188,7 +188,7 @@ type Result struct {
 // Withheld replaces text that could quote a sensitive payload.
 const Withheld = "details are not stored for a sensitive job"
 
-// withholdTexts keeps a warning that came only from the gate, which never quotes the payload.
+// withholdTexts keeps a warning that came only from the gate and from templates, which never quote the payload.
 func (r *Result) withholdTexts(gateWarning string) {
 	if r.Error != "" {
 		r.Error = "provider error (" + string(r.Class) + "): " + Withheld

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,9 +16,10 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
-// Prepared is the result of the Prepare hook. At most one of its fields is set.
+// Prepared is the result of the Prepare hook. At most one of Payload, Verdict and Failure is set.
 type Prepared struct {
 	Payload []byte
+	Warning string // about Payload, which it never quotes
 	Verdict gate.Verdict
 	Failure *Result
 }
@@ -74,7 +76,9 @@ func (e *Engine) runHook(j *Job) bool {
 	began := time.Now()
 	p := e.awaitHook(j)
 	if p.Failure == nil && p.Verdict.Action == gate.Pass {
-		j.Payload = p.Payload
+		if j.Payload = p.Payload; !strings.Contains(j.Warning, p.Warning) {
+			j.Warning = strings.TrimPrefix(j.Warning+"; "+p.Warning, "; ")
+		}
 		return true
 	}
 	e.jobs.finishStarting(j)

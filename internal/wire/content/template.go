@@ -2,8 +2,11 @@ package content
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
+	"strings"
+	"sync"
 
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -13,6 +16,34 @@ const TemplateMember = "$notifyqTemplate"
 
 // ErrUnrendered is wrapped by a Prepare hook that cannot render a template. The job then waits for a worker that can.
 var ErrUnrendered = errors.New("the template was not rendered")
+
+// Warnings collects what a Prepare hook wants stored with its job. It is safe for concurrent use.
+type Warnings struct {
+	mu   sync.Mutex
+	text string
+}
+
+type warningsKey struct{}
+
+// In returns a context in which [Warn] adds to w.
+func (w *Warnings) In(ctx context.Context) context.Context {
+	return context.WithValue(ctx, warningsKey{}, w)
+}
+
+func (w *Warnings) String() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.text
+}
+
+// Warn adds a warning to the job that is being prepared, if any. It must contain nothing from the payload.
+func Warn(ctx context.Context, text string) {
+	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.text = strings.TrimPrefix(w.text+"; "+text, "; ")
+	}
+}
 
 // WithTemplate returns a copy of the JSON object others with TemplateMember. Its value is the JSON object reference, plus the
 // user that templates see as .User.

@@ -1,0 +1,202 @@
+package templates
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/wire/size"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// unlimited is the format of a file that is never shortened.
+const unlimited size.Format = "none"
+
+// limitsByName has the channels and markups that imply their limits. Telegram's are the lowest of the chats.
+var limitsByName = map[string]size.Format{
+	"email": unlimited, "sms": size.SMS, "inbox": size.Inbox, "slack": size.Slack, "telegram": size.Telegram,
+	"push": size.Push, "ios": size.Push, "android": size.Push, "apns": size.Push, "fcm": size.Push, "webpush": size.Push,
+}
+
+// limitsOf returns the limits of a message. A vendor's member reveals them if neither the file nor the channel does.
+func (j *job) limitsOf(f *file, m members) size.Format {
+	base := baseOf(string(j.channel))
+	switch {
+	case f != nil && f.limits != "":
+		return f.limits
+	case limitsByName[base] != "":
+		return limitsByName[base]
+	case m["slack"] != nil:
+		return size.Slack
+	case m["telegram"] != nil, base == "chat":
+		return size.Telegram
+	case m["subscription"] != nil || m["fcm"] != nil || m["apns"] != nil || m["webpush"] != nil:
+		return size.Push
+	}
+	return unlimited
+}
+
+func measure(limits size.Format, m members) []size.Excess {
+	if limits == unlimited {
+		return nil
+	}
+	return size.Check(limits, m.encode())
+}
+
+// ellipsisOf returns the text that ends a shortened variable. One "…" would double the price of an SMS.
+func ellipsisOf(limits size.Format) string {
+	if limits == size.SMS {
+		return "..."
+	}
+	return "…"
+}
+
+// A variable is text that is not the template's own.
+type variable struct {
+	kind   variableKind
+	length int    // in characters, before it was shortened
+	in     string // the part or JSON string that contains it
+}
+
+type variableKind int
+
+const (
+	shownText variableKind = 1 << iota
+	pushData               // a program may depend on it
+	listText               // all that a range printed
+	wholeLink              // it is kept or removed
+	fixedText              // a number, or a piece of a URL
+)
+
+// lengths are the most characters that variables may have.
+type lengths struct {
+	shown   int         // for every shownText, unless it is 0
+	byIndex map[int]int // in the order of printing
+}
+
+func (l lengths) of(index int, v variable) int {
+	if n, ok := l.byIndex[index]; ok {
+		return n
+	}
+	if v.kind == shownText && l.shown > 0 {
+		return l.shown
+	}
+	return v.length
+}
+
+// A step shortens some kinds of variables, but not below a length.
+type step struct {
+	kinds variableKind
+	least int
+}
+
+// readableLength is what a digest keeps of each variable. It would rather omit items than cut more.
+const readableLength = 100
+
+// allSteps are ordered by the harm that they do. Names, codes, amounts and ordinary links are shorter than their limits.
+var (
+	allSteps = []step{
+		{shownText, readableLength}, {shownText | pushData, readableLength}, {listText, 0}, {shownText | pushData, 30}, {wholeLink, 500},
+	}
+	digestSteps = allSteps[:2]
+)
+
+// fit renders a file, and shortens its longest variables until the message fits with the kept members. If it cannot, it returns
+// the whole message and the first limit that this breaks.
+func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.Excess, error) {
+	whole, err := j.run(f, f.parts, v, lengths{})
+	if err != nil {
+		return nil, nil, err
+	}
+	limits := j.limitsOf(f, whole.with(kept))
+	broken := measure(limits, whole.with(kept))
+	if len(broken) == 0 {
+		return whole.members, nil, nil
+	}
+	try := func(byIndex map[int]int) (draft, []size.Excess) {
+		d, err := j.run(f, f.parts, v, lengths{byIndex: byIndex})
+		if err != nil {
+			return whole, broken
+		}
+		if limits == size.Slack {
+			d.members = fewerBlocks(d.members, len(steps) == len(allSteps))
+		}
+		return d, measure(limits, d.with(kept))
+	}
+	chosen := map[int]int{}
+	for _, s := range steps {
+		d, left := try(chosen)
+		if len(left) > 0 && !slices.ContainsFunc(left, func(e size.Excess) bool { return e.Texts == nil }) { // no text changes a count
+			chosen = s.search(d.variables, left, chosen, try)
+			d, left = try(chosen)
+		}
+		if len(left) == 0 {
+			j.shortened(broken[0])
+			return d.members, nil, nil
+		}
+	}
+	return whole.members, &broken[0], nil
+}
+
+func (j *job) shortened(reason size.Excess) {
+	j.add(note{text: "the message was shortened, because " + reason.Field + " " + reason.Rule})
+}
+
+// search returns the greatest lengths that remove the excesses, or else the least ones. It bisects for all excesses at once, so
+// that their number does not multiply the renderings.
+func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, try func(map[int]int) (draft, []size.Excess)) map[int]int {
+	type bounds struct {
+		indexes   []int
+		fits, not int
+	}
+	byField := map[string]*bounds{}
+	for _, e := range broken {
+		b := &bounds{fits: s.least}
+		for i, v := range all {
+			if v.kind&s.kinds != 0 && v.length > s.least && slices.Contains(e.Texts, v.in) {
+				b.indexes, b.not = append(b.indexes, i), max(b.not, v.length)
+			}
+		}
+		byField[e.Field] = b
+	}
+	for {
+		trial, done := maps.Clone(chosen), true
+		for _, b := range byField {
+			done = done && b.not-b.fits <= 1
+			for _, i := range b.indexes {
+				trial[i] = min(lengths{byIndex: trial}.of(i, all[i]), (b.fits+b.not)/2)
+			}
+		}
+		if done {
+			return trial
+		}
+		_, left := try(trial)
+		for field, b := range byField {
+			if middle := (b.fits + b.not) / 2; slices.ContainsFunc(left, func(e size.Excess) bool { return e.Field == field }) {
+				b.not = middle
+			} else {
+				b.fits = middle
+			}
+		}
+	}
+}
+
+// fewerBlocks removes the dividers of a Slack message that has too many blocks. With omit, it then removes other blocks, but
+// not the last, which may have a closing link.
+func fewerBlocks(m members, omit bool) members {
+	blocks := blocksOf(m)
+	if len(blocks) <= size.SlackBlocks {
+		return m
+	}
+	blocks = slices.DeleteFunc(blocks, func(block []byte) bool { return text(membersOf(block)["type"]) == "divider" })
+	if omit && len(blocks) > size.SlackBlocks {
+		blocks = slices.Replace(blocks, size.SlackBlocks-2, len(blocks)-1, []byte(`{"type":"section","text":{"type":"plain_text","text":"…"}}`))
+	}
+	return m.with(members{"slack": members{"blocks": array(blocks)}.encode()})
+}
+
+func blocksOf(m members) (blocks [][]byte) {
+	for _, block := range strictjson.Elements(membersOf(m["slack"])["blocks"]) {
+		blocks = append(blocks, block)
+	}
+	return blocks
+}

@@ -1,0 +1,258 @@
+package templates
+
+import (
+	"encoding/json"
+	"fmt"
+	htmltemplate "html/template"
+	"io"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"text/template"
+	"text/template/parse"
+)
+
+// guards are the functions whose calls guard adds to a template. Their first argument describes the call's place, for errors.
+var guards = template.FuncMap{"_mark": mark, "_present": present, "_list": list, "_printable": printable, "_optional": optional}
+
+// guard sends every printed value through a function, as html/template does, so that an author cannot forget to escape one. It
+// also lets conditions read variables that are missing.
+func guard(part string, statements *parse.ListNode) {
+	if statements == nil {
+		return
+	}
+	var nodes []parse.Node
+	for _, node := range statements.Nodes {
+		nodes = append(nodes, node)
+		switch node := node.(type) {
+		case *parse.IfNode:
+			guardPipe(node.Pipe, true)
+		case *parse.WithNode:
+			guardPipe(node.Pipe, true)
+		case *parse.TemplateNode:
+			guardPipe(node.Pipe, false)
+		case *parse.ActionNode:
+			guardAction(part, node.Pipe)
+		case *parse.RangeNode:
+			if part != "html" && !strings.HasSuffix(node.Pipe.String(), ".Items") { // a digest must count the items that it omits
+				nodes = append(nodes[:len(nodes)-1], signal(kindListStart, node), node, signal(kindListEnd, node))
+			}
+			source := sourceOf(node.Pipe.Cmds[0])
+			guardPipe(node.Pipe, node.ElseList != nil)
+			if _, literal := node.Pipe.Cmds[0].Args[0].(*parse.NumberNode); !literal {
+				node.Pipe.Cmds = append(node.Pipe.Cmds, call("_list", source))
+			}
+		}
+		guard(part, branchOf(node).List)
+		guard(part, branchOf(node).ElseList)
+	}
+	statements.Nodes = nodes
+}
+
+func guardAction(part string, pipe *parse.PipeNode) {
+	source, last := sourceOf(pipe.Cmds[0]), functionOf(pipe, len(pipe.Cmds)-1)
+	guardPipe(pipe, false)
+	switch {
+	case len(pipe.Decl) > 0: // an assignment prints nothing
+	case part != "html":
+		pipe.Cmds = append(pipe.Cmds, call("_mark", source))
+	case last != "html" && last != "urlquery": // html/template accepts these only at the end
+		pipe.Cmds = append(pipe.Cmds, call("_present", source))
+	}
+}
+
+// printers are Go's functions that turn any value into text.
+var printers = []string{"print", "printf", "println", "html", "js", "urlquery"}
+
+// guardPipe rewrites the arguments of a pipeline. If its result is only tested, a missing variable is not an error.
+func guardPipe(pipe *parse.PipeNode, tested bool) {
+	if pipe == nil {
+		return
+	}
+	for i := len(pipe.Cmds) - 1; i >= 0; i-- {
+		command, function, source := pipe.Cmds[i], functionOf(pipe, i), sourceOf(pipe.Cmds[0])
+		prints, count := slices.Contains(printers, function), len(command.Args)+min(i, 1) // a piped value is the last argument
+		for k, arg := range command.Args {
+			argSource := sourceOf(arg)
+			switch {
+			case k == 0:
+				command.Args[k] = guardArgument(arg, tested && count == 1)
+			case prints:
+				command.Args[k] = group(call("_printable", argSource, guardArgument(arg, false)))
+			case function == "len" && tested:
+				command.Args[k] = group(call("or", guardArgument(arg, true), literal("", arg)))
+			default:
+				command.Args[k] = guardArgument(arg, onlyTests(function, k == count-1, tested))
+			}
+		}
+		if prints && i > 0 {
+			pipe.Cmds = slices.Insert(pipe.Cmds, i, call("_printable", source))
+		}
+		tested = onlyTests(function, true, tested)
+	}
+}
+
+// onlyTests reports whether a function's argument may be missing, because it is never printed.
+func onlyTests(function string, last, tested bool) bool {
+	switch function {
+	case "not", "eq", "ne":
+		return true
+	case "default":
+		return last || tested
+	case "or":
+		return !last || tested
+	case "and", "lt", "le", "gt", "ge":
+		return tested
+	}
+	return false
+}
+
+// guardArgument turns an optional .a.b into (and (_optional . "a" "b") .a.b).
+func guardArgument(arg parse.Node, mayBeMissing bool) parse.Node {
+	var from parse.Node
+	var names []string
+	switch arg := arg.(type) {
+	case *parse.PipeNode:
+		guardPipe(arg, mayBeMissing)
+	case *parse.FieldNode:
+		from, names = &parse.DotNode{NodeType: parse.NodeDot, Pos: arg.Pos}, arg.Ident
+	case *parse.VariableNode:
+		from, names = &parse.VariableNode{NodeType: parse.NodeVariable, Pos: arg.Pos, Ident: arg.Ident[:1]}, arg.Ident[1:]
+	case *parse.ChainNode:
+		from, names = arg.Node.Copy(), arg.Field
+	}
+	if !mayBeMissing || len(names) == 0 {
+		return arg
+	}
+	args := []parse.Node{sourceOf(arg), from}
+	for _, name := range names {
+		args = append(args, literal(name, arg))
+	}
+	return group(call("and", group(call("_optional", args...)), arg))
+}
+
+// functionOf returns the name of the function that a pipeline's command calls, or "".
+func functionOf(pipe *parse.PipeNode, command int) string {
+	if function, ok := pipe.Cmds[command].Args[0].(*parse.IdentifierNode); ok {
+		return function.Ident
+	}
+	return ""
+}
+
+func sourceOf(node parse.Node) parse.Node {
+	return literal(location(nil, node)+": "+node.String(), node)
+}
+
+func literal(s string, at parse.Node) parse.Node {
+	return &parse.StringNode{NodeType: parse.NodeString, Pos: at.Position(), Quoted: strconv.Quote(s), Text: s}
+}
+
+func call(function string, args ...parse.Node) *parse.CommandNode {
+	at := args[0].Position()
+	return &parse.CommandNode{NodeType: parse.NodeCommand, Pos: at, Args: append([]parse.Node{parse.NewIdentifier(function).SetPos(at)}, args...)}
+}
+
+func group(command *parse.CommandNode) parse.Node {
+	return &parse.PipeNode{NodeType: parse.NodePipe, Pos: command.Pos, Cmds: []*parse.CommandNode{command}}
+}
+
+func signal(kind rune, at parse.Node) parse.Node {
+	return &parse.TextNode{NodeType: parse.NodeText, Pos: at.Position(), Text: []byte(valueMark + string(kind))}
+}
+
+// optional returns nil if a variable on the path of names is missing or null, and otherwise true.
+func optional(_ string, value any, names ...string) any {
+	for _, name := range names {
+		switch v := value.(type) {
+		case nil:
+			return nil
+		case *view:
+			if value = v.Data; name != "Data" {
+				return true
+			}
+		case map[string]any:
+			member, found := v[name]
+			if value = member; !found {
+				return nil
+			}
+		default: // text/template reads the field, or reports the mistake
+			return true
+		}
+	}
+	return true
+}
+
+// list refuses a number, with which a caller could make range run for hours.
+func list(source string, value any) (any, error) {
+	if _, ok := value.(int); ok {
+		return nil, problem(source + " must be a list")
+	}
+	return value, nil
+}
+
+// present checks a value that is printed in HTML.
+func present(source string, value any) (any, error) {
+	switch value := value.(type) {
+	case nil:
+		return nil, problem(source + nullRule)
+	case lines:
+		return htmltemplate.HTML(lineBreak.ReplaceAllString(htmltemplate.HTMLEscapeString(string(value)), "<br>")), nil
+	}
+	return printable(source, value), nil
+}
+
+const (
+	nullRule   = " is null or missing"
+	objectRule = " is a list or an object, and cannot be printed as text"
+)
+
+// printable replaces a value that Go would print in its own notation, such as map[a:1] or <nil>.
+func printable(source string, value any) any {
+	switch value.(type) {
+	case nil:
+		return unprintable{source + nullRule, nil}
+	case fmt.Stringer, error, []byte:
+		return value
+	}
+	if k := reflect.Indirect(reflect.ValueOf(value)).Kind(); k == reflect.Map || k == reflect.Slice || k == reflect.Struct {
+		return unprintable{source + objectRule, value}
+	}
+	return value
+}
+
+// unprintable is JSON in a script. Anywhere else, scheduling refuses it, and a worker prints the values in it.
+type unprintable struct {
+	reason string
+	value  any
+}
+
+func (u unprintable) MarshalJSON() ([]byte, error) { return json.Marshal(u.value) }
+
+func (u unprintable) String() string {
+	return note{text: u.reason, refused: true}.String() + spell(u.value)
+}
+
+func (u unprintable) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, u.String()) }
+
+// spell lists the values in a list or an object.
+func spell(value any) string {
+	var values []string
+	switch value := value.(type) {
+	case nil, *view, []*view:
+	case user:
+		return value.Name
+	case []any:
+		for _, element := range value {
+			values = append(values, spell(element))
+		}
+	case map[string]any:
+		for _, name := range slices.Sorted(maps.Keys(value)) {
+			values = append(values, name+": "+spell(value[name]))
+		}
+	default:
+		return fmt.Sprint(value)
+	}
+	return strings.Join(values, ", ")
+}

@@ -1,0 +1,112 @@
+package templates
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/size"
+)
+
+// A summary is the built-in digest of a channel other than email: a title, and a line for each item.
+type summary struct {
+	*job
+	items  []item
+	kept   members
+	limits size.Format
+	dialect
+}
+
+// maxListed is more than any channel's limit, in characters.
+const maxListed = size.SlackCharacters + 1
+
+// summarize lists the items with the longest variables that let all fit. If that would leave too little of each, it lists
+// as many as fit. Like the default summary, it gives a gateway all of them in "digest".
+func (j *job) summarize(key string, items []item, kept members, limits size.Format) (members, error) {
+	s := summary{job: j, items: items, kept: kept, limits: limits, dialect: dialect{markup: plain}}
+	var entries [][]byte
+	for _, it := range items {
+		at, _ := json.Marshal(it.ScheduledAt) // it was decoded from JSON
+		entries = append(entries, members{"id": quote(it.ID.String()), "scheduledAt": at, "payload": it.rendered.encode()}.encode())
+		if d, known := it.dialect(); known && (s.markup == plain || d.mode != "" && s.markup != telegram) {
+			s.dialect = d
+		}
+	}
+	if limits == unlimited { // an unknown chat or gateway
+		s.limits = size.Telegram
+	}
+	m, err := s.fit()
+	return m.with(members{"digest": members{"key": quote(key), "items": array(entries)}.encode()}), err
+}
+
+func (s *summary) fit() (members, error) {
+	lines, err := s.lines(0)
+	m := s.message(lines)
+	broken := measure(s.limits, m)
+	if err != nil || len(broken) == 0 {
+		return m, err
+	}
+	s.shortened(broken[0])
+	tooLong := func(lines []string) bool { return len(measure(s.limits, s.message(lines))) > 0 }
+	// Shortening cannot make an item fail.
+	if lines, _ = s.lines(readableLength); tooLong(lines) {
+		return s.message(lines[:sort.Search(len(lines), func(n int) bool { return tooLong(lines[:n+1]) })]), nil
+	}
+	more := sort.Search(maxListed, func(n int) bool {
+		lines, _ := s.lines(readableLength + n + 1)
+		return tooLong(lines)
+	})
+	lines, _ = s.lines(readableLength + more)
+	return s.message(lines), nil
+}
+
+// lines returns the items that have a text, with variables of at most n characters unless n is 0.
+func (s *summary) lines(n int) (lines []string, err error) {
+	for i := range s.items {
+		it := &s.items[i]
+		if err := s.renderItem(it, lengths{shown: n}); err != nil {
+			return nil, err
+		}
+		if s.usedItems { // the text of such a file is about all items, and only its blocks tell them apart
+			it.view.Text = cmp.Or(escaped(sectionsOf(it.rendered)), it.view.Text)
+		}
+		it.convert(s.dialect)
+		texts := slices.DeleteFunc([]string{string(it.view.Subject), string(it.view.Text)}, func(s string) bool { return s == "" })
+		line := strings.Join(texts, ": ")
+		if it.file == nil && n > 0 {
+			line = size.Cut(line, n, size.Markup(s.markup), ellipsisOf(s.limits))
+		}
+		if line != "" {
+			lines = append(lines, line)
+		}
+	}
+	return lines, nil
+}
+
+func sectionsOf(m members) string {
+	var texts []string
+	for _, block := range blocksOf(m) {
+		if section := membersOf(block); text(section["type"]) == "section" {
+			texts = append(texts, text(membersOf(section["text"])["text"]))
+		}
+	}
+	return strings.TrimSpace(strings.Join(texts, "\n"))
+}
+
+// message counts the items that have no line.
+func (s *summary) message(lines []string) members {
+	words := s.catalogue.In(s.language)
+	title := words.Count("digest.title", len(s.items))
+	if more := len(s.items) - len(lines); len(lines) == 0 {
+		lines = []string{s.markup.escape(title)}
+	} else if more > 0 {
+		lines = append(slices.Clip(lines), s.markup.escape(words.Count("digest.more", more)))
+	}
+	m := members{"title": quote(title), "text": quote(strings.Join(lines, "\n"))}
+	if s.mode != "" {
+		m["telegram"] = members{"parse_mode": quote(s.mode)}.encode()
+	}
+	return s.kept.with(m)
+}
