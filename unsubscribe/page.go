@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync"
 
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 )
 
@@ -14,33 +16,36 @@ var pageSource string
 
 var pageTemplate = sync.OnceValue(func() *template.Template { return template.Must(template.New("").Parse(pageSource)) })
 
+// page names its title and text by their keys in the catalogue.
 type page struct {
-	status      int
-	Title, Text string
-	Action      string // the button: "unsubscribe", "undo" or none
-	Nonce       string
+	status       int
+	subscription notifyq.Subscription
+	Title, Text  string
+	Action       string // the button: "unsubscribe", "undo" or none
+	Name         string // of the subscription
+	Words        locale.Page
+	Nonce        string
 }
 
-func confirmPage(subject string) page {
-	return page{status: http.StatusOK, Title: "Unsubscribe from " + subject + "?", Text: "You can undo this afterwards.", Action: "unsubscribe"}
-}
-
-func unsubscribedPage(subject string) page {
-	return page{status: http.StatusOK, Title: "You are unsubscribed", Text: "You will no longer receive " + subject + ".", Action: "undo"}
-}
-
-func undonePage(subject string) page {
-	return page{status: http.StatusOK, Title: "You are subscribed again", Text: "We cancelled your request to stop " + subject + ".", Action: "unsubscribe"}
-}
+var (
+	confirmPage      = page{status: http.StatusOK, Title: "page.confirm.title", Text: "page.confirm.text", Action: "unsubscribe"}
+	unsubscribedPage = page{status: http.StatusOK, Title: "page.unsubscribed.title", Text: "page.unsubscribed.text", Action: "undo"}
+	undonePage       = page{status: http.StatusOK, Title: "page.subscribed.title", Text: "page.undone.text", Action: "unsubscribe"}
+)
 
 func errorPage(status int) page {
 	switch status {
 	case http.StatusNotFound:
-		return page{status: status, Title: "This link is not valid", Text: "Check that you copied the whole link, or use the link in another message."}
+		return page{status: status, Title: "error.link.title", Text: "error.link.text"}
 	case http.StatusServiceUnavailable:
-		return page{status: status, Title: "We could not complete your request", Text: "Please reload this page in a few minutes."}
+		return page{status: status, Title: "error.server.title", Text: "error.server.text"}
 	}
-	return page{status: status, Title: "We could not read your request", Text: "Please open the link in your message again."}
+	return page{status: status, Title: "error.request.title", Text: "error.request.text"}
+}
+
+func (p page) about(s notifyq.Subscription) page {
+	p.subscription = s
+	return p
 }
 
 func (p page) write(w http.ResponseWriter) {

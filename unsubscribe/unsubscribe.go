@@ -22,8 +22,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/templates"
 )
 
 const (
@@ -35,10 +37,13 @@ const (
 // Options configures a [Handler]. The zero value is ready to use.
 type Options struct {
 	// Describe returns the text that follows "Unsubscribe from", such as "the weekly newsletter". If it is nil or returns
-	// "", the page uses the category and channel, as in "marketing emails".
+	// "", the page uses the category and channel, as in "marketing emails". The text is the same in every language.
 	Describe func(notifyq.Subscription) string
 	// Logger receives database errors. The default is slog.Default().
 	Logger *slog.Logger
+	// Templates supplies the default locale and the files messages.LOCALE.json, which change the page's words or add
+	// languages. Without it, the page is in English, German, French or Spanish, as the browser prefers.
+	Templates *templates.Set
 }
 
 // Handler returns a handler that reads a token from the last path segment. GET and HEAD change nothing, because mail
@@ -54,7 +59,19 @@ type handler struct {
 	connections *semaphore.Weighted
 }
 
-func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.respond(w, r).write(w) }
+func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var catalogue *locale.Catalogue
+	var defaultLocale string
+	if set := h.options.Templates; set != nil {
+		catalogue, defaultLocale = locale.Of(set)
+	}
+	p := h.respond(w, r)
+	p.Words = catalogue.Page("", r.Header.Get("Accept-Language"), defaultLocale)
+	if p.status == http.StatusOK {
+		p.Name = h.describe(p.subscription, p.Words)
+	}
+	p.write(w)
+}
 
 func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 	switch r.Method {
@@ -79,7 +96,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 }
 
 // run applies an action to the request's token. subscribed is the page for a recipient who is subscribed afterwards.
-func (h *handler) run(r *http.Request, action func(context.Context, string) (notifyq.Subscription, error), subscribed func(string) page) page {
+func (h *handler) run(r *http.Request, action func(context.Context, string) (notifyq.Subscription, error), subscribed page) page {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	if h.connections.Acquire(ctx, 1) != nil {
@@ -96,18 +113,18 @@ func (h *handler) run(r *http.Request, action func(context.Context, string) (not
 		}
 		return errorPage(http.StatusServiceUnavailable)
 	case s.Unsubscribed:
-		return unsubscribedPage(h.describe(s))
+		return unsubscribedPage.about(s)
 	}
-	return subscribed(h.describe(s))
+	return subscribed.about(s)
 }
 
-func (h *handler) describe(s notifyq.Subscription) (text string) {
+func (h *handler) describe(s notifyq.Subscription, words locale.Page) (text string) {
 	if h.options.Describe != nil {
 		text = h.options.Describe(s)
 	}
-	nouns := map[notifyq.Channel]string{notifyq.ChannelEmail: "emails", notifyq.ChannelSMS: "text messages"}
-	category := strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(s.Category)
-	return cmp.Or(text, category+" "+cmp.Or(nouns[s.Channel], "notifications"))
+	keys := map[notifyq.Channel]string{notifyq.ChannelEmail: "name.email", notifyq.ChannelSMS: "name.sms"}
+	category := cmp.Or(words.Text("category."+s.Category), strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(s.Category))
+	return cmp.Or(text, words.Text(cmp.Or(keys[s.Channel], "name.other"), "category", category))
 }
 
 // Escape makes text safe to include in a notification that has unsubscribe links. Otherwise, a user who writes

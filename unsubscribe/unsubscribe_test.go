@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/google/uuid"
@@ -22,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
 
@@ -279,4 +281,32 @@ func TestDescriptionIsEscaped(t *testing.T) {
 	s := open(t)
 	s.handler = unsubscribe.Handler(s.client, unsubscribe.Options{Describe: func(s notifyq.Subscription) string { return s.Tenant }})
 	require.Contains(t, s.request("GET", s.send(mail{tenant: "<b>"})[0].UnsubscribeURL, "", 200), "from &lt;b&gt;?")
+}
+
+func TestThePageIsInTheBrowsersLanguage(t *testing.T) {
+	s := open(t)
+	link := s.send(mail{})[0].UnsubscribeURL
+	get := func(o unsubscribe.Options, link, language string) string {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, link, nil)
+		r.Header.Set("Accept-Language", language)
+		unsubscribe.Handler(s.client, o).ServeHTTP(w, r)
+		require.Equal(t, "Accept-Language", w.Header().Get("Vary"))
+		return w.Body.String()
+	}
+	page := get(unsubscribe.Options{}, link, "de-AT,en;q=0.5")
+	require.Contains(t, page, `<html lang="de" dir="ltr">`)
+	require.Contains(t, page, "<h1>„news (E-Mail)“ abbestellen?</h1>")
+	require.Contains(t, page, ">Abbestellen</button>")
+	require.Contains(t, get(unsubscribe.Options{}, base+"x", "es"), "Este enlace no es válido")
+	described := unsubscribe.Options{Describe: func(notifyq.Subscription) string { return "Wochenpost" }}
+	require.Contains(t, get(described, link, "de"), "„Wochenpost“ abbestellen?")
+
+	set, err := templates.New(templates.Config{Locale: "de", FS: fstest.MapFS{
+		"news/email.tmpl":  {Data: []byte(`{{define "subject"}}Hi{{end}}Hi`)},
+		"messages.de.json": {Data: []byte(`{"category.news": "<b>Neues"}`)},
+		"messages.he.json": {Data: []byte(`{"page.confirm.title": "להסיר?"}`)},
+	}})
+	require.NoError(t, err)
+	require.Contains(t, get(unsubscribe.Options{Templates: set}, link, "ja"), "„&lt;b&gt;Neues (E-Mail)“ abbestellen?")
+	require.Contains(t, get(unsubscribe.Options{Templates: set}, link, "he"), `<html lang="he" dir="rtl">`)
 }

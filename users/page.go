@@ -1,6 +1,7 @@
 package users
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"html/template"
@@ -10,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
@@ -25,6 +27,7 @@ type view struct {
 	Title, Text string
 	Action      string // the button for the link's category: "unsubscribe", "undo" or none
 	Groups      []viewGroup
+	Words       locale.Page
 	Nonce       string
 }
 
@@ -40,13 +43,32 @@ type viewBox struct {
 
 // page changes nothing on GET, because mail filters open links.
 func (h *handler) page(w http.ResponseWriter, r *http.Request) {
-	if err := h.servePage(w, r); err != nil {
-		errorView(h.problem(r.Context(), err).Status).write(w)
+	cr, ok := parseCredential(kindLink, strings.TrimRight(r.PathValue("link"), ".,;:!)]> ")) // links in plain text pick up punctuation
+	s, err := session{}, notifyq.ErrNotFound
+	if ok {
+		s, err = h.authenticate(r.Context(), h.links, cr)
+	}
+	words := h.words(r, "") // a forged link must not reveal the user's language
+	if err == nil {
+		words = h.words(r, s.locale)
+		err = h.servePage(w, r, s, cr.subject(), words)
+	}
+	if err != nil {
+		errorView(words, h.problem(r.Context(), err).Status).write(w, words)
 	}
 }
 
-func (v view) write(w http.ResponseWriter) {
-	v.Nonce = optout.WritePageHeader(w, v.status)
+func (h *handler) words(r *http.Request, stored string) locale.Page {
+	var catalogue *locale.Catalogue
+	var defaultLocale string
+	if set := h.c.cfg.Templates; set != nil {
+		catalogue, defaultLocale = locale.Of(set)
+	}
+	return catalogue.Page(stored, r.Header.Get("Accept-Language"), defaultLocale)
+}
+
+func (v view) write(w http.ResponseWriter, words locale.Page) {
+	v.Words, v.Nonce = words, optout.WritePageHeader(w, v.status)
 	_ = pageTemplate().Execute(w, v) // fails only if the client has disconnected
 }
 
@@ -59,15 +81,7 @@ func (v view) size() (size int) {
 	return size
 }
 
-func (h *handler) servePage(w http.ResponseWriter, r *http.Request) error {
-	cr, ok := parseCredential(kindLink, strings.TrimRight(r.PathValue("link"), ".,;:!)]> ")) // links in plain text pick up punctuation
-	if !ok {
-		return notifyq.ErrNotFound
-	}
-	s, err := h.authenticate(r.Context(), h.links, cr)
-	if err != nil {
-		return err
-	}
+func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, linked subject, words locale.Page) (err error) {
 	defer s.memory.Release()
 	var body []byte
 	if r.Method == http.MethodPost {
@@ -77,13 +91,13 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) error {
 	}
 	var v view
 	err = s.run(r.Context(), h.links, requestTimeout, func(ctx context.Context) (err error) {
-		if v, err = s.submit(ctx, cr.subject(), pageForm(r, body)); err != nil {
+		if v, err = s.submit(ctx, linked, pageForm(r, body), words); err != nil {
 			return err
 		}
 		return s.keep(r, v.size())
 	})
 	if err == nil {
-		v.write(w)
+		v.write(w, words)
 	}
 	return err
 }
@@ -101,7 +115,7 @@ func pageForm(r *http.Request, body []byte) url.Values {
 }
 
 // submit applies a form, which is nil for a GET request, and returns the resulting page.
-func (s session) submit(ctx context.Context, linked subject, form url.Values) (view, error) {
+func (s session) submit(ctx context.Context, linked subject, form url.Values, words locale.Page) (view, error) {
 	list, err := s.c.preferences(ctx, s.id, linked)
 	if err != nil {
 		return view{}, err
@@ -124,11 +138,11 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values) (v
 			return view{}, err
 		}
 	}
-	v := headline(findPreference(list, linked), action)
+	v := headline(words, findPreference(list, linked), action)
 	if action == "save" {
-		v = savedHeadline(list, changes)
+		v = savedHeadline(words, list, changes)
 	}
-	v.status, v.Groups = status, viewGroups(list)
+	v.status, v.Groups = status, viewGroups(words, list)
 	return v, nil
 }
 
@@ -151,47 +165,47 @@ func formChanges(form url.Values) (changes []Preference) {
 }
 
 // headline describes the link's own preference, which is nil for a link to the whole page.
-func headline(p *Preference, action string) view {
+func headline(words locale.Page, p *Preference, action string) view {
 	if p == nil {
-		return view{Title: "Notification preferences"}
+		return view{Title: words.Text("page.preferences.title")}
 	}
-	what := p.Title + " (" + channelLabel(p.Channel) + ")"
+	what := words.Text("name.preference", "category", categoryTitle(words, p), "channel", channelLabel(words, p.Channel))
 	switch {
 	case p.Essential:
-		return view{Title: "These notifications are required", Text: what + " cannot be turned off."}
+		return view{Title: words.Text("page.required.title"), Text: words.Text("page.required.text", "name", what)}
 	case p.Blocked != "" && (action == "undo" || p.Blocked == notifyq.SuppressionUnsubscribe):
-		return view{Title: "These notifications are blocked", Text: what + ": " + blockedNote(p.Blocked)}
+		return view{Title: words.Text("page.blocked.title"), Text: words.Text("page.blocked.text", "name", what, "reason", blockedNote(words, p.Blocked))}
 	case !p.Enabled:
-		return view{Title: "You are unsubscribed", Text: "You will no longer receive " + what + ".", Action: "undo"}
+		return view{Title: words.Text("page.unsubscribed.title"), Text: words.Text("page.unsubscribed.text", "name", what), Action: "undo"}
 	case action == "undo":
-		return view{Title: "You are subscribed again", Text: "You will receive " + what + ".", Action: "unsubscribe"}
+		return view{Title: words.Text("page.subscribed.title"), Text: words.Text("page.subscribed.text", "name", what), Action: "unsubscribe"}
 	}
-	return view{Title: "Unsubscribe from " + what + "?", Text: "You can undo this afterwards.", Action: "unsubscribe"}
+	return view{Title: words.Text("page.confirm.title", "name", what), Text: words.Text("page.confirm.text"), Action: "unsubscribe"}
 }
 
-func savedHeadline(list, changes []Preference) view {
-	v := view{Title: "Your preferences are saved"}
+func savedHeadline(words locale.Page, list, changes []Preference) view {
+	v := view{Title: words.Text("page.saved.title")}
 	for _, change := range changes {
 		if p := findPreference(list, change.subject()); change.Enabled && p != nil && p.Blocked != "" {
-			v.Text = "Some notifications that you turned on are still blocked. The reasons are below."
+			v.Text = words.Text("page.saved.blocked")
 		}
 	}
 	return v
 }
 
-func viewGroups(list []Preference) (groups []viewGroup) {
+func viewGroups(words locale.Page, list []Preference) (groups []viewGroup) {
 	for i, p := range list {
 		if i == 0 || list[i-1].Category != p.Category {
-			groups = append(groups, viewGroup{Title: p.Title})
+			groups = append(groups, viewGroup{Title: categoryTitle(words, &p)})
 		}
-		box := viewBox{Value: p.Category + " " + string(p.Channel), Label: channelLabel(p.Channel), On: p.Enabled, Fixed: p.Essential}
+		box := viewBox{Value: p.Category + " " + string(p.Channel), Label: channelLabel(words, p.Channel), On: p.Enabled, Fixed: p.Essential}
 		switch {
 		case p.Blocked != "":
-			box.Note, box.Blocked = blockedNote(p.Blocked), true
+			box.Note, box.Blocked = blockedNote(words, p.Blocked), true
 		case p.Essential:
-			box.Note = "Always on."
+			box.Note = words.Text("note.required")
 		case p.FallbackFor != "":
-			box.Note = "Used only if " + channelLabel(p.FallbackFor) + " is on and does not reach you."
+			box.Note = words.Text("note.fallback", "channel", channelLabel(words, p.FallbackFor))
 		}
 		last := &groups[len(groups)-1]
 		last.Boxes = append(last.Boxes, box)
@@ -199,39 +213,37 @@ func viewGroups(list []Preference) (groups []viewGroup) {
 	return groups
 }
 
-// channelLabel turns EMAIL into "Email".
-func channelLabel(channel notifyq.Channel) string {
-	if channel == notifyq.ChannelSMS {
-		return "Text message"
-	}
-	if channel == Inbox { // "Inbox" would suggest email
-		return "In the app"
-	}
-	words := strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(string(channel))
-	return strings.ToUpper(words[:1]) + strings.ToLower(words[1:])
+func categoryTitle(words locale.Page, p *Preference) string {
+	return cmp.Or(words.Text("category."+p.Category), p.Title)
 }
 
-func blockedNote(reason notifyq.SuppressionReason) string {
+// channelLabel turns TEAM_CHAT into "Team chat", unless the catalogue names the channel.
+func channelLabel(words locale.Page, channel notifyq.Channel) string {
+	name := strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(string(channel))
+	return cmp.Or(words.Text("channel."+string(channel)), strings.ToUpper(name[:1])+strings.ToLower(name[1:]))
+}
+
+func blockedNote(words locale.Page, reason notifyq.SuppressionReason) string {
 	switch reason {
 	case notifyq.SuppressionStop:
-		return "Blocked because you replied STOP or blocked the sender."
+		return words.Text("note.stop")
 	case notifyq.SuppressionComplaint:
-		return "Blocked because a message was reported as spam. Contact us to change this."
+		return words.Text("note.complaint")
 	case notifyq.SuppressionBounce, notifyq.SuppressionInvalid:
-		return "Blocked because earlier messages could not be delivered. Check your contact details."
+		return words.Text("note.bounce")
 	case notifyq.SuppressionUnsubscribe:
-		return "Blocked because you unsubscribed from more than this. Contact us to change this."
+		return words.Text("note.unsubscribe")
 	default:
-		return "Blocked by the sender. Contact us to change this."
+		return words.Text("note.blocked")
 	}
 }
 
-func errorView(status int) view {
+func errorView(words locale.Page, status int) view {
 	switch {
 	case status == http.StatusUnauthorized:
-		return view{status: http.StatusNotFound, Title: "This link is not valid", Text: "Check that you copied the whole link, or use the link in another message."}
+		return view{status: http.StatusNotFound, Title: words.Text("error.link.title"), Text: words.Text("error.link.text")}
 	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
-		return view{status: status, Title: "We could not complete your request", Text: "Please reload this page in a few minutes."}
+		return view{status: status, Title: words.Text("error.server.title"), Text: words.Text("error.server.text")}
 	}
-	return view{status: status, Title: "We could not read your request", Text: "Nothing was changed. Please open the link again."}
+	return view{status: status, Title: words.Text("error.request.title"), Text: words.Text("error.request.unchanged")}
 }

@@ -5,12 +5,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/templates"
 )
 
 const oneClick = "List-Unsubscribe=One-Click"
@@ -263,4 +265,31 @@ func TestThePageShowsTextAsTextAndNothingPersonal(t *testing.T) {
 		require.NotContains(t, w.Body.String(), "script")
 	}
 	require.True(t, s.preference(email).Enabled)
+}
+
+func TestThePageIsInTheUsersLanguage(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email, Fallback: notifyq.ChannelSMS}, Via{Channel: "TEAM_CHAT"})
+	inFrench := func(request, body string) string { return s.do(request, body, "Accept-Language", "fr").Body.String() }
+	require.Contains(t, inFrench("GET "+s.link(), ""), "Enregistrer les préférences")
+
+	_, err := s.db.Pool.Exec(s.ctx, "update "+pgx.Identifier{s.db.Schema, "users"}.Sanitize()+" set locale = 'de-CH'")
+	require.NoError(t, err)
+	page := inFrench("GET "+s.link(), "")
+	for _, want := range []string{`<html lang="de" dir="ltr">`, "„News (E-Mail)“ abbestellen?", "wenn „E-Mail“ eingeschaltet", "Team chat"} {
+		require.Contains(t, page, want)
+	}
+	require.Contains(t, inFrench("POST "+s.link(), "action=save&on=x"), "Es wurde nichts geändert")
+	forged := signer{ref: s.signer().ref, secret: []byte("wrong")}.link(subject{})
+	require.Contains(t, inFrench("GET "+siteURL+pagePath+forged, ""), "Ce lien n’est pas valide")
+
+	s.all.cfg.Templates, err = templates.New(templates.Config{FS: fstest.MapFS{
+		"news/email.tmpl":  {Data: []byte(`{{define "subject"}}Hi{{end}}Hi`)},
+		"messages.de.json": {Data: []byte(`{"category.news": "<b>Neues", "channel.TEAM_CHAT": "Teamchat"}`)},
+	}})
+	require.NoError(t, err)
+	s.handler = s.all.Handler()
+	page = inFrench("GET "+s.link(), "")
+	require.Contains(t, page, "<legend>&lt;b&gt;Neues</legend>")
+	require.Contains(t, page, "Teamchat")
 }

@@ -33,6 +33,7 @@ type signer struct {
 	ref        uuid.UUID
 	secret     []byte
 	tenant, id string
+	locale     string // for the preference page
 }
 
 func (u signer) signature(signed []byte) []byte {
@@ -98,12 +99,12 @@ func (c *Client) unsubscribeURL(ref uuid.UUID, secret []byte, name string, chann
 }
 
 const (
-	signerByIDSQL  = `select u.ref, u.secret, u.tenant, u.id from @users u where u.tenant = $1 and u.id = $2 and not u.erasing`
-	signerByRefSQL = `select u.ref, u.secret, u.tenant, u.id from @users u where u.ref = $1::uuid and not u.erasing`
+	signerByIDSQL  = `select u.ref, u.secret, u.tenant, u.id, u.locale from @users u where u.tenant = $1 and u.id = $2 and not u.erasing`
+	signerByRefSQL = `select u.ref, u.secret, u.tenant, u.id, u.locale from @users u where u.ref = $1::uuid and not u.erasing`
 )
 
 func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, args ...any) (u signer, err error) {
-	err = c.query(ctx, q, sql, args, []any{&u.ref, &u.secret, &u.tenant, &u.id}, nil)
+	err = c.query(ctx, q, sql, args, []any{&u.ref, &u.secret, &u.tenant, &u.id, &u.locale}, nil)
 	if err == nil && u.ref == uuid.Nil {
 		err = notifyq.ErrNotFound
 	}

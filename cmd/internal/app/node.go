@@ -199,7 +199,7 @@ func (n *Node) routes() (http.Handler, error) {
 			MaxMemoryBytes: int64(s.APIMemoryMB) << 20, MaxRequests: s.APIMaxConnections / 4 * 3, PoolSize: s.DatabasePoolMax,
 		},
 		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil,
-		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Reports: webhooks, Users: n.users,
+		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Reports: webhooks, Users: n.users, Templates: n.templates,
 	}
 	if s.MetricsPort == nil {
 		cfg.Metrics = n.metrics

@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 	usersapi "github.com/notifyq/notifyq/users/api"
 )
@@ -39,6 +40,8 @@ type Config struct {
 	Reports http.Handler
 	// Users serves the routes of package users/api. If it is nil, they say how to enable them.
 	Users *users.Client
+	// Templates has the words of the unsubscribe page. It may be nil.
+	Templates *templates.Set
 }
 
 // extensible is implemented by the handler that httpapi.New returns. Routes added through it share the API's
