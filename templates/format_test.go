@@ -3,14 +3,17 @@ package templates
 import (
 	"encoding/json"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"text/template"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
@@ -142,4 +145,17 @@ func TestFormatsOfAnSMSStayInGSM(t *testing.T) {
 	assert.Equal(t, "aout", french.date(august, "January"))
 	assert.Equal(t, "décembre", french.date(august.AddDate(0, 4, 0), "January"))
 	assert.Equal(t, "май", formats{language: "ru", gsm: true}.date(august.AddDate(0, -3, 0), "January"))
+}
+
+func TestTheLanguagesGuidesExampleRendersAsItSays(t *testing.T) {
+	guide, err := os.ReadFile("../docs/guides/languages.md")
+	require.NoError(t, err)
+	source := strings.TrimSpace(strings.Split(string(guide), "```")[1])
+	set, err := New(Config{FS: fstest.MapFS{"invoice/email.de.tmpl": {Data: []byte(source)}}})
+	require.NoError(t, err)
+	payload, err := Payload("invoice", "de-AT", map[string]any{"date": "2030-03-05", "count": 1200, "cents": 123456750})
+	require.NoError(t, err)
+	rendered, err := set.Render(notifyq.Notification{Channel: notifyq.ChannelEmail, Payload: payload})
+	require.NoError(t, err)
+	assert.JSONEq(t, `{"subject": "Ihre Rechnung vom 5. März 2030", "text": "1.200 Bücher: 1.234.567,50\u00a0€"}`, string(rendered))
 }

@@ -2,6 +2,7 @@
 package locale
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -50,7 +51,7 @@ func Nearest(wanted string, available []string) int {
 		} else if strings.HasPrefix(wanted, tag+"-") {
 			score = len(tag) // decides between equals, and makes zh the last resort for zh-TW
 		}
-		if spoken != language.Und && spokenAs(tag) == spoken {
+		if spokenAs(tag) == spoken {
 			score += closeness(wanted, tag, score > 0) << 16
 		}
 		if score > bestScore || score == bestScore && best >= 0 && tag < normalize(available[best]) {
@@ -60,15 +61,17 @@ func Nearest(wanted string, available []string) int {
 	return best
 }
 
-// spokenAs gives one value to all the codes of a language, such as he and iw.
-func spokenAs(tag string) language.Tag {
+var aliases = map[string]string{"nb": "no", "nn": "no", "iw": "he", "in": "id", "tl": "fil", "ji": "yi", "mo": "ro", "sh": "sr"}
+
+// spokenAs gives one value to all the codes of a language, such as he, iw and heb.
+func spokenAs(tag string) string {
 	code, _, _ := strings.Cut(tag, "-")
-	if code == "nb" || code == "nn" {
-		code = "no"
+	if len(code) == 3 { // parsing every tag would take most of a lookup's time
+		if base, _, _ := language.All.Make(code).Raw(); base != (language.Base{}) {
+			code = base.String()
+		}
 	}
-	base, _, _ := language.All.Make(code).Raw()
-	t, _ := language.Compose(base)
-	return t
+	return cmp.Or(aliases[code], code)
 }
 
 // closeness ranks two tags of one language. It is 0 if offered does not suit a reader of wanted.
@@ -79,9 +82,6 @@ func closeness(wanted, offered string, prefix bool) int {
 	offeredScript, _ := o.Script()
 	base, _, region := w.Raw()
 	offeredBase, _, offeredRegion := o.Raw()
-	bare, _ := language.Compose(base, script)
-	usual, _ := bare.Region()
-	family := regions(w)
 	switch {
 	case script != offeredScript, !complete && !prefix: // en-acme is only for those who ask for it
 		return 0
@@ -89,10 +89,14 @@ func closeness(wanted, offered string, prefix bool) int {
 		return 1
 	case !complete, offeredRegion == region:
 		return 7
-	case slices.Contains(family, offeredRegion): // es-419 for es-MX
-		return 6
 	case offeredRegion == language.Region{}:
 		return 5
+	}
+	bare, _ := language.Compose(base, script)
+	usual, _ := bare.Region()
+	switch family := regions(w); {
+	case slices.Contains(family, offeredRegion): // es-419 for es-MX
+		return 6
 	case slices.ContainsFunc(regions(o), func(r language.Region) bool { return slices.Contains(family, r) }): // es-AR for es-MX
 		return 4
 	case offeredRegion == usual:

@@ -39,6 +39,8 @@ func TestNearest(t *testing.T) {
 		"nn: nn nn-NO nb |",
 		"iw-IL: iw he | yi",
 		"he: he iw |",
+		"deu: de |",
+		"cmn-Hant: zh-TW | zh-CN",
 		"in: id | ms",
 		"tl: fil | en",
 		"fil-PH: tl |",
