@@ -16,21 +16,30 @@ const name = "unsubscribe_url"
 // HTML templates and editors percent-encode the braces in an href.
 var placeholders = [...]string{"{{" + name + "}}", "{{ " + name + " }}", "%7B%7B" + name + "%7D%7D", "%7b%7b" + name + "%7d%7d"}
 
+// scheme is what editors put before a link that has none, in any spelling of JSON.
+const scheme = `(?i:https?:(?:\\?/|\\u002f){2})`
+
+var endsWithScheme = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(scheme + `$`) })
+
 // inHref matches any other spelling, but only as a whole href. Elsewhere it may be part of a URL that a user wrote.
 var inHref = sync.OnceValue(func() *regexp.Regexp {
 	const quote, blank = `(?:\\?"|'|\\u002[27])`, `(?: |%20|\+)*`
-	return regexp.MustCompile(`(?:\s|\\[nt])(?i:href) *= *` + quote + `((?:\{|%7[bB]){2}` + blank + name + blank + `(?:\}|%7[dD]){2})` + quote)
+	return regexp.MustCompile(`(?:\s|\\[nt])(?i:href) *= *` + quote + scheme + `?((?:\{|%7[bB]){2}` + blank + name + blank + `(?:\}|%7[dD]){2})` + quote)
 })
 
-// Fill returns a JSON payload with link in place of its placeholders. It never modifies payload, and link must need no
-// escaping.
+// Fill returns a JSON payload with link in place of its placeholders, and of "http://" or "https://" directly before them.
+// It never modifies payload, and link must need no escaping.
 func Fill(payload []byte, link string) []byte {
 	if !bytes.Contains(payload, []byte(name)) {
 		return payload
 	}
 	for _, p := range placeholders {
 		if bytes.Contains(payload, []byte(p)) {
-			payload = bytes.Replace(payload, []byte(p), []byte(link), maxLinks)
+			pieces := bytes.SplitN(payload, []byte(p), maxLinks+1)
+			for i, before := range pieces[:len(pieces)-1] {
+				pieces[i] = trimScheme(before)
+			}
+			payload = bytes.Join(pieces, []byte(link))
 		}
 	}
 	if !bytes.Contains(payload, []byte(name)) {
@@ -40,10 +49,15 @@ func Fill(payload []byte, link string) []byte {
 	done := 0
 	for _, at := range inHref().FindAllSubmatchIndex(payload, maxLinks) {
 		if !isPlain(payload[at[2]:at[3]]) { // a plain one is left only if it exceeds maxLinks
-			filled, done = append(append(filled, payload[done:at[2]]...), link...), at[3]
+			filled, done = append(append(filled, trimScheme(payload[done:at[2]])...), link...), at[3]
 		}
 	}
 	return append(filled, payload[done:]...)
+}
+
+func trimScheme(text []byte) []byte {
+	tail := text[max(len(text)-len(`https:\u002f\u002f`), 0):]
+	return text[:len(text)-len(endsWithScheme().Find(tail))]
 }
 
 func isPlain(spelling []byte) bool { return slices.Contains(placeholders[:], string(spelling)) }

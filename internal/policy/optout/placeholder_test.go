@@ -41,3 +41,21 @@ func FuzzEscapedTextGetsNoLink(f *testing.F) {
 		fillText(t, text) // the result is valid JSON
 	})
 }
+
+func TestSchemeBeforeAPlaceholderIsRemoved(t *testing.T) {
+	t.Parallel()
+	for _, scheme := range []string{"http://", "https://", "HTTP://", `http:\/\/`, `https:\u002F\u002f`} {
+		for _, spelling := range append(placeholders[:], "%7B%7B%20unsubscribe_url%20%7D%7D") {
+			payload := []byte(`"<a href=\"` + scheme + spelling + `\">"`)
+			before := string(payload)
+			assert.Equal(t, `"<a href=\"LINK\">"`, string(Fill(payload, "LINK")))
+			assert.True(t, HasPlaceholder(payload))
+			assert.Equal(t, before, string(payload))
+		}
+	}
+	assert.Equal(t, "Stop:\nLINK or LINK", fillText(t, "Stop:\nhttp://{{unsubscribe_url}} or https://{{unsubscribe_url}}"))
+	assert.Equal(t, "https://x.test/LINK", fillText(t, "https://x.test/{{unsubscribe_url}}"))
+	for _, text := range []string{Escape(`<a href="http://{{unsubscribe_url}}">`), `<a href="http://{{%20unsubscribe_url}}.x.test">`} {
+		assert.Equal(t, text, fillText(t, text))
+	}
+}
