@@ -1,19 +1,53 @@
 package templates
 
 import (
+	"bytes"
+	"crypto/rand"
+	"encoding/hex"
 	"errors"
 	htmltemplate "html/template"
 	"io"
+	"regexp"
+	"slices"
 	"strings"
 	"text/template"
 	"text/template/parse"
-
-	"golang.org/x/net/html"
 )
 
-// buildHTML returns the part "html". It may modify the definitions, which are already rewritten by guard.
-func buildHTML(all trees, funcs template.FuncMap, _ []string) (executor, error) {
-	set := htmltemplate.New("").Option("missingkey=error").Funcs(funcs)
+// buildHTML returns the part "html", from definitions that guard has rewritten. Its output must go through finishHTML.
+//
+// html/template removes comments and escapes "<![" and "<?", which mail needs. So it gets the template as Outlook reads
+// it, with signs in place of those markers.
+func buildHTML(all trees, funcs template.FuncMap, own []string) (executor, error) {
+	allowed := schemes(slices.Concat(usualSchemes, own))
+	try := func(dropped ...string) (executor, []string) {
+		p := &protector{source: all, protected: trees{}, ends: map[string]bool{}, schemes: allowed, dropped: dropped}
+		_, unclosed := p.definition("html", false)
+		t, err := escapeHTML(p.protected, funcs, allowed)
+		if err != nil || unclosed || slices.ContainsFunc(p.closers, misplaced) {
+			t = nil
+		}
+		return t, p.opened
+	}
+	t, dropped := try()
+	if t != nil {
+		return t, nil
+	}
+	// Remove only those conditional comments whose variables cannot be escaped.
+	if t, _ = try(dropped...); t == nil {
+		return escapeHTML(all, funcs, allowed) // its error quotes the source without signs
+	}
+	for _, at := range dropped {
+		fewer := slices.DeleteFunc(slices.Clone(dropped), func(s string) bool { return s == at })
+		if better, _ := try(fewer...); better != nil {
+			t, dropped = better, fewer
+		}
+	}
+	return t, nil
+}
+
+func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, error) {
+	set := htmltemplate.New("").Option("missingkey=error").Funcs(funcs).Funcs(template.FuncMap{"_locate": locate})
 	for name, tree := range all {
 		if _, err := set.AddParseTree(name, tree); err != nil {
 			return nil, err
@@ -24,25 +58,218 @@ func buildHTML(all trees, funcs template.FuncMap, _ []string) (executor, error) 
 	if err, broken := errors.AsType[*htmltemplate.Error](t.Execute(io.Discard, &view{job: &job{}})); broken {
 		return nil, err
 	}
-	return t, nil
+	return t.Funcs(allowed.filters()), nil
+}
+
+// A sign is an instruction for restore. It is printed as letters and digits, which html/template leaves alone.
+type sign byte
+
+const (
+	signText   sign = 't' // stands for its argument
+	signSpan   sign = 's' // stands for its argument, and replaces the text up to signEnd
+	signEnd    sign = 'e'
+	signOpen   sign = 'o' // starts a conditional comment that contains actions
+	signClose  sign = 'c'
+	signProbe  sign = 'p' // see misplaced
+	signAngle  sign = 'a' // is between an action and a ">" that could complete "-->"
+	signScheme sign = 'u' // is between "https://" and an action; its argument lists the allowed schemes
+	signEmpty  sign = 'q' // stands for an empty value in an attribute without quotes
+)
+
+// signMark starts with a digit, so that it is never the name of a tag. Users cannot guess it.
+var signMark = "0" + rand.Text()
+
+func (s sign) with(argument string) string {
+	return signMark + string(s) + hex.EncodeToString([]byte(argument)) + "z"
+}
+
+var (
+	// conditional matches the start of a comment that Outlook reads, and "<!-->", whose end html/template misses.
+	conditional = regexp.MustCompile(`(?i)<!--(?:\s*\[\s*(?:end)?if\b[^\]]*(?:\](?:\s*>|-->)|$)|[^<>]*<!\[\s*(?:end)?if\b|-?>)`)
+	commentEnd  = regexp.MustCompile(`--!?>`)
+	// fragile matches other markup that html/template would change. Clients react to empty CSS comments.
+	fragile     = regexp.MustCompile(`(?i)<!\[\s*(?:if|else|endif|cdata)|<\?[a-z]|/\*[\s\\]*(?:<!\[CDATA\[|\]\]>)?\s*\*/`)
+	angleAhead  = regexp.MustCompile(`^-?!?>`)
+	schemeAhead = regexp.MustCompile(`(?i)(?:^|[\s"'>(]|\s[\w:-]+=)https?://$`)
+)
+
+// protector copies definitions, and adds signs to their text.
+type protector struct {
+	source, protected trees
+	ends              map[string]bool // whether a protected definition ends inside a conditional comment
+	schemes           schemes
+	// The locations of the conditional comments that contain actions, and of those among them that are to be removed.
+	opened, dropped []string
+	closers         []*parse.TextNode
+}
+
+// definition returns the name of a definition's copy for a call inside or outside a conditional comment, and where it ends.
+func (p *protector) definition(name string, inside bool) (string, bool) {
+	tree := p.source[name]
+	if inside {
+		name += signMark
+	}
+	if tree != nil && p.protected[name] == nil {
+		tree = tree.Copy()
+		p.protected[name], p.ends[name] = tree, inside // for a recursive call
+		p.ends[name] = p.list(tree, tree.Root, inside)
+	}
+	return name, p.ends[name]
+}
+
+func (p *protector) list(tree *parse.Tree, list *parse.ListNode, inside bool) bool {
+	if list == nil {
+		return inside
+	}
+	for _, node := range list.Nodes {
+		switch node := node.(type) {
+		case *parse.TextNode:
+			inside = p.text(tree, node, inside)
+		case *parse.ActionNode:
+			addLocation(node.Pipe)
+		case *parse.TemplateNode:
+			node.Name, inside = p.definition(node.Name, inside)
+		}
+		branch := branchOf(node)
+		if a, b := p.list(tree, branch.List, inside), p.list(tree, branch.ElseList, inside); a != inside || b != inside {
+			inside = !inside
+		}
+	}
+	return inside
+}
+
+// text adds signs to the text between two actions, and reports whether it ends inside a conditional comment.
+func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bool {
+	rest, out := string(node.Text), ""
+	if angle := angleAhead.FindString(rest); angle != "" {
+		out, rest = angle[:len(angle)-1]+signAngle.with("")+">", rest[len(angle):]
+	}
+	if end := commentEnd.FindStringIndex(rest); inside && end != nil {
+		out += protectContent(rest[:end[1]]) + "<!--" + signProbe.with("") + "-->" + signClose.with("")
+		rest, inside, p.closers = rest[end[1]:], false, append(p.closers, node)
+	}
+	for start := conditional.FindStringIndex(rest); start != nil && !inside; start = conditional.FindStringIndex(rest) {
+		out, rest = out+protectMarkup(rest[:start[0]]), rest[start[0]:]
+		if end := commentEnd.FindStringIndex(rest); end != nil { // without actions, its content does not matter
+			out, rest = out+span(rest[:end[1]], "<!--"+rest[2:end[0]]+"-->"), rest[end[1]:]
+			continue
+		}
+		at := location(tree, &parse.TextNode{Pos: node.Pos + parse.Pos(len(node.Text)-len(rest))})
+		if slices.Contains(p.dropped, at) {
+			out += note{text: at + ": a conditional comment was removed, because it has variables and malformed HTML"}.String()
+			break
+		}
+		out, inside, p.opened = out+signOpen.with(""), true, append(p.opened, at)
+	}
+	if inside {
+		out += protectContent(rest)
+	} else {
+		out += protectMarkup(rest)
+	}
+	if schemeAhead.MatchString(rest[max(len(rest)-64, 0):]) {
+		out += signScheme.with(strings.Join(p.schemes, " "))
+	}
+	node.Text = []byte(out)
+	return inside
+}
+
+// span prints text. html/template reads shown instead, so it still knows the context if text is in an attribute or a style.
+func span(text, shown string) string { return signSpan.with(text) + shown + signEnd.with("") }
+
+func protectMarkup(text string) string {
+	return fragile.ReplaceAllStringFunc(text, func(s string) string {
+		if s[0] == '<' {
+			return signText.with("<") + s[1:]
+		}
+		return span(s, s)
+	})
+}
+
+// protectContent is protectMarkup inside a conditional comment.
+func protectContent(text string) string {
+	return strings.ReplaceAll(protectMarkup(text), "<!--", signText.with("<")+"!--")
+}
+
+// misplaced reports whether a conditional comment ends inside a tag, a style or the like. Outlook and other clients would
+// then disagree on the context of later variables. html/template removes the probe's comment only between elements.
+func misplaced(closer *parse.TextNode) bool {
+	text := string(closer.Text)
+	return strings.Contains(text, signProbe.with("")) || !strings.Contains(text, signClose.with(""))
+}
+
+// restore follows the signs in what a template printed.
+func restore(printed string) string {
+	if !strings.Contains(printed, signMark) {
+		return printed
+	}
+	pieces := strings.Split(printed, signMark)
+	page := append(make([]byte, 0, len(printed)), pieces[0]...)
+	inComment, needsValue := false, false
+	for i := 1; i < len(pieces); i++ {
+		code, text, _ := strings.Cut(pieces[i][1:], "z")
+		argument, _ := hex.DecodeString(code) // sign.with wrote it
+		tail := string(page[max(len(page)-len("https://"), 0):])
+		switch s := sign(pieces[i][0]); s {
+		case signText, signSpan:
+			if s == signSpan && i+1 < len(pieces) && sign(pieces[i+1][0]) == signEnd {
+				text = ""
+			}
+			page = append(page, argument...)
+		case signOpen, signClose:
+			inComment = s == signOpen
+		case signAngle:
+			if stem := strings.TrimSuffix(tail, "!"); strings.HasSuffix(stem, "--") {
+				page = append(page[:len(page)-len(tail)+len(stem)-1], "&#45;"+tail[len(stem):]...)
+			}
+		case signScheme:
+			if at := strings.LastIndexAny(tail, "hH"); at >= 0 && schemes(strings.Fields(string(argument))).start(text) {
+				page = page[:len(page)-len(tail)+at]
+			}
+		case signEmpty:
+			needsValue = endsWithEquals(page)
+		default:
+		}
+		if inComment { // the job may have been accepted when this comment was still removed
+			text = strings.ReplaceAll(text, noLink, "")
+		}
+		if needsValue && strings.IndexAny(text, spaces+">") == 0 { // the next attribute would become the value
+			page = append(page, `""`...)
+		}
+		page, needsValue = append(page, text...), needsValue && text == ""
+	}
+	return string(page)
+}
+
+const spaces = " \t\n\f\r"
+
+func endsWithEquals(page []byte) bool {
+	return bytes.HasSuffix(bytes.TrimRight(page, spaces), []byte("="))
 }
 
 // finishHTML turns what the part "html" printed into the page that is sent.
-func finishHTML(printed string) string { return printed }
-
-// isHTML reports whether the text outside a mail's definitions is HTML.
-func isHTML(*parse.Tree) bool { return false }
-
-// textOf returns the text and links of a page.
-func textOf(page string) string {
-	var words []string
-	hidden := false
-	for tokens := html.NewTokenizer(strings.NewReader(page)); tokens.Next() != html.ErrorToken; {
-		t := tokens.Token()
-		if t.Type == html.TextToken && !hidden {
-			words = append(words, strings.Fields(t.Data)...)
-		}
-		hidden = t.Type == html.StartTagToken && t.Data == "style"
+func finishHTML(printed string) string {
+	page := restore(printed)
+	if isNested(page) {
+		return flatten(page)
 	}
-	return strings.Join(words, " ")
+	return page
+}
+
+const commonTag = `<(?:!doctype|html|head|body|meta|title|link|style|table|tbody|tr|td|div|center|section|article|main|header|footer|` +
+	`nav|p|h[1-6]|a|b|i|u|em|strong|small|span|font|img|picture|figure|br|hr|ul|ol|dl|pre|blockquote)(?:\s|/?>|\x00[\s>])`
+
+var startsAsHTML = regexp.MustCompile(`(?is)^[\s\x{FEFF}\x00]*(?:<[!?].*)?` + commonTag)
+
+// isHTML reports whether the text outside a mail's definitions is HTML. It must start with a tag, or have one after a
+// leading comment or prolog.
+func isHTML(tree *parse.Tree) bool {
+	var source []byte
+	walk(tree.Root, func(node parse.Node) {
+		if text, ok := node.(*parse.TextNode); ok {
+			source = append(source, text.Text...)
+		} else {
+			source = append(source, 0)
+		}
+	})
+	return startsAsHTML.Match(source)
 }

@@ -75,6 +75,9 @@ func New(cfg Config) (*Set, error) {
 	if !validLocale.MatchString(cfg.Locale) {
 		return nil, &notifyq.InvalidError{Field: "Locale", Rule: localeRule}
 	}
+	if err := checkSchemes(cfg.URLSchemes); err != nil {
+		return nil, err
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}

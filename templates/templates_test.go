@@ -73,7 +73,7 @@ func TestUsersTextStaysText(t *testing.T) {
 			"email", `«subject:Re: {{.Data.v}}»«text:{{.Data.v}}»«html:<b>{{.Data.v}}</b>»`, "<i>&\r\nBcc: x",
 			`{"subject":"Re: <i>& Bcc: x","text":"<i>&\r\nBcc: x","html":"<b>&lt;i&gt;&amp;\r\nBcc: x</b>"}`,
 		},
-		{"email", `«html:<a href="{{.Data.v}}">»`, "javascript:x", `{"html":"<a href=\"#ZgotmplZ\">"}`},
+		{"email", `«html:<a href="{{.Data.v}}">»`, "javascript:x", `{"html":"<a href=\"#\">"}`},
 		{"email", `«html:{{raw .Data.v}} {{.Data.v | urlquery}}»`, "<i>", `{"html":"<i> %3Ci%3E"}`},
 		{"email", `«subject:{{.Data.v}}»`, strings.Repeat("é", 600), `{"subject":"` + strings.Repeat("é", 498) + `…"}`},
 		{"email", `«subject:s»«json:{"headers":{"X-A":"{{.Data.v}}"}}»`, "a\r\nb", `{"subject":"s","headers":{"X-A":"a b"}}`},

@@ -1,0 +1,234 @@
+package templates
+
+import (
+	"cmp"
+	"iter"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/net/html"
+)
+
+type token struct {
+	html.Token
+	raw string
+}
+
+func tokens(page string) iter.Seq[token] {
+	return func(yield func(token) bool) {
+		for z, rest := html.NewTokenizer(strings.NewReader(page)), page; z.Next() != html.ErrorToken; {
+			raw := rest[:len(z.Raw())]
+			if rest = rest[len(raw):]; !yield(token{z.Token(), raw}) {
+				return
+			}
+		}
+	}
+}
+
+func (t token) starts() bool {
+	return t.Type == html.StartTagToken || t.Type == html.SelfClosingTagToken
+}
+
+func (t token) attr(name string) string {
+	if i := slices.IndexFunc(t.Attr, func(a html.Attribute) bool { return a.Key == name }); i >= 0 {
+		return t.Attr[i].Val
+	}
+	return ""
+}
+
+// isBlank reports whether t shows nothing, and may stand anywhere.
+func (t token) isBlank() bool {
+	return t.Type == html.CommentToken || t.Type == html.TextToken && strings.Trim(t.raw, spaces+"\uFEFF") == ""
+}
+
+// frame has the tags that a document has once, in their order.
+var frame = []string{"!doctype", "html", "head", "body"}
+
+// rank returns 1 to 4 for a start tag of the frame, and otherwise 0.
+func (t token) rank() int {
+	if t.Type == html.DoctypeToken {
+		return 1
+	} else if t.starts() {
+		return slices.Index(frame, t.Data) + 1
+	}
+	return 0
+}
+
+// isNested reports whether a document starts inside or after other content. It usually tokenizes only the head.
+func isNested(page string) bool {
+	left := 0 // of the bytes before the last tag of the frame
+	for at := strings.LastIndexByte(page, '<'); at > 0 && left == 0; at = strings.LastIndexByte(page[:at], '<') {
+		for _, name := range frame {
+			if rest := page[at+1:]; len(rest) > len(name) && rest[0]|0x20 == name[0] && strings.EqualFold(rest[:len(name)], name) {
+				left = at
+			}
+		}
+	}
+	if left == 0 {
+		return false
+	}
+	latest, hasContent := 0, false
+	for t := range tokens(page) {
+		switch rank := t.rank(); {
+		case rank == 0:
+			hasContent = hasContent || !t.isBlank()
+		case rank < latest, rank == latest && t.Data != "head": // authors add a second head for Yahoo, which removes the first
+			return true
+		case hasContent && (latest == 0 || rank <= 2):
+			return true
+		default:
+			latest = rank
+		}
+		if left -= len(t.raw); left < 0 {
+			break
+		}
+	}
+	return false
+}
+
+var (
+	headElements  = []string{"base", "link", "meta", "noscript", "script", "style", "title", "xml"}
+	revealedStart = regexp.MustCompile(`(?i)^<!(?:--)?\s*\[\s*if\b`)
+	revealedEnd   = regexp.MustCompile(`(?i)\[\s*endif\s*\]`)
+)
+
+// document collects the pieces of a page with nested documents.
+type document struct {
+	prolog, doctype, bodyTag string
+	root                     []html.Attribute // of the element html
+	language                 string           // the attributes lang and dir of the latest document
+	head, body               []string
+	seen                     map[string]bool // the keys of the head's entries
+
+	inHead bool
+	// entry is an unfinished element of a head, or a conditional comment with the elements that it reveals.
+	entry        []token
+	openElement  string
+	openRevealed int
+
+	closers    []string // for each open body
+	afterBody  bool     // a body has ended, and its document has not
+	hasContent bool
+	outer      string // the open body's tag, if that starts the page
+	outerAt    int    // the index of its wrapper in body
+}
+
+// flatten makes one document of a page with nested documents. It copies tokens, so that the markup stays as written.
+func flatten(page string) string {
+	d := &document{seen: map[string]bool{}}
+	for t := range tokens(page) {
+		switch {
+		case t.rank() > 0:
+			d.open(t)
+		case t.Type == html.EndTagToken && slices.Contains(frame, t.Data):
+			d.close(t.Data)
+		case t.Type == html.CommentToken && strings.HasPrefix(t.raw, "<?xml "): // valid only as the first bytes
+			if strings.HasPrefix(page, t.raw) {
+				d.prolog = t.raw + "\n"
+			}
+		case d.inHead && (d.openElement != "" || t.isBlank() || t.Type != html.TextToken && slices.Contains(headElements, t.Data)):
+			d.addToHead(t)
+		default:
+			d.leaveHead()
+			d.body, d.hasContent = append(d.body, t.raw), d.hasContent || !t.isBlank()
+		}
+	}
+	d.leaveHead()
+	slices.Reverse(d.closers)
+	return d.prolog + cmp.Or(d.doctype, "<!DOCTYPE html>") + "\n" + html.Token{Type: html.StartTagToken, Data: "html", Attr: d.root}.String() +
+		"\n<head>\n" + strings.Join(d.head, "\n") + "\n</head>\n" + cmp.Or(d.bodyTag, "<body>") +
+		strings.Join(d.body, "") + strings.Join(d.closers, "") + "</body>\n</html>"
+}
+
+func (d *document) open(t token) {
+	d.leaveHead()
+	if d.outer != "" { // it contains a document, so it is a layout's, and needs no wrapper
+		d.bodyTag, d.body[d.outerAt], d.closers[0], d.outer = d.outer, "", "", ""
+	}
+	d.inHead, d.afterBody = t.Type == html.DoctypeToken || t.Data != "body", false
+	switch {
+	case t.Type == html.DoctypeToken:
+		d.doctype = cmp.Or(d.doctype, t.raw)
+	case t.Data == "html":
+		d.language = ""
+		for _, a := range t.Attr {
+			if a.Key == "lang" || a.Key == "dir" {
+				d.language += " " + a.Key + `="` + html.EscapeString(a.Val) + `"`
+			}
+			if !d.seen[" "+a.Key] && (!d.seen[" "] || strings.HasPrefix(a.Key, "xmlns")) {
+				d.root, d.seen[" "+a.Key] = append(d.root, a), true
+			}
+		}
+		d.seen[" "] = true
+	case t.Data == "body":
+		if !d.hasContent {
+			d.outer, d.outerAt = t.raw, len(d.body)
+		}
+		// A cell has all of a body's attributes, such as bgcolor, and Outlook paints its background.
+		d.body = append(d.body, `<table role="presentation" width="100%" border="0" cellpadding="0" cellspacing="0"`+d.language+"><tr><td"+t.raw[len("<body"):])
+		d.closers, d.language, d.hasContent = append(d.closers, "</td></tr></table>"), "", true
+	}
+}
+
+func (d *document) close(name string) {
+	if name == "head" {
+		return
+	}
+	d.leaveHead()
+	if last := len(d.closers) - 1; last >= 0 && (name == "body" || !d.afterBody) {
+		d.body, d.closers, d.outer = append(d.body, d.closers[last]), d.closers[:last], ""
+	}
+	d.afterBody = name == "body"
+}
+
+func (d *document) addToHead(t token) {
+	switch {
+	case t.Type == html.TextToken && d.entry == nil:
+		return
+	case t.Type == html.CommentToken:
+		if starts, ends := revealedStart.MatchString(t.raw), revealedEnd.MatchString(t.raw); starts && !ends {
+			d.openRevealed++
+		} else if ends && !starts {
+			d.openRevealed = max(d.openRevealed-1, 0)
+		}
+	case t.Type == html.EndTagToken && t.Data == d.openElement:
+		d.openElement = ""
+	case t.Type == html.StartTagToken && d.openElement == "" && !slices.Contains(voidElements, t.Data):
+		d.openElement = t.Data
+	}
+	if d.entry = append(d.entry, t); d.openElement != "" || d.openRevealed > 0 {
+		return
+	}
+	first := d.entry[0]
+	entry := d.takeEntry()
+	key := entry
+	switch equiv := strings.ToLower(first.attr("http-equiv")); {
+	case first.Data == "title", first.Data == "base":
+		key = first.Data
+	case first.Data != "meta":
+	case first.attr("charset") != "" || equiv == "content-type":
+		key = "charset"
+	case equiv+first.attr("name") != "":
+		key = "meta " + equiv + strings.ToLower(first.attr("name"))
+	}
+	if !d.seen[key] {
+		d.head, d.seen[key] = append(d.head, entry), true
+	}
+}
+
+func (d *document) takeEntry() string {
+	var entry strings.Builder
+	for _, t := range d.entry {
+		entry.WriteString(t.raw)
+	}
+	d.entry, d.openElement, d.openRevealed = nil, "", 0
+	return entry.String()
+}
+
+// leaveHead moves an unfinished entry to the body, where it will end.
+func (d *document) leaveHead() {
+	if d.inHead = false; d.entry != nil {
+		d.body = append(d.body, d.takeEntry())
+	}
+}

@@ -1,0 +1,106 @@
+package templates
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+const (
+	wholeHead = `<!--[if mso]><xml><o:AllowPNG/></xml><![endif]-->
+<!--[if !mso]><!--><link href=a><!--<![endif]-->
+<!--[if !mso]><!--><link href=b><!--<![endif]-->
+<style>p > b { top: 0 }</style>`
+	wholeBody = `<!--[if mso]><td><![endif]--><P CLASS=x>&nbsp;{{.Data.a}}<!--[if mso]></td><![endif]-->`
+	wholeMail = `<?xml version="1.0"?><!doctype html><html lang="ar" dir="rtl" xmlns:v="urn:v"><head><meta charset="utf-8"><title>{{.Data.a}}</title>
+` + wholeHead + `</head><BODY bgcolor=#eee style="margin:0">` + wholeBody + `</BODY></html>`
+	wrapperStart = `<table role="presentation" width="100%" border="0" cellpadding="0" cellspacing="0"`
+)
+
+func wrappedBody(value string) string {
+	return wrapperStart + ` lang="ar" dir="rtl"><tr><td bgcolor=#eee style="margin:0">` + strings.Replace(wholeBody, "{{.Data.a}}", value, 1) + "</td></tr></table>"
+}
+
+func TestDigestOfWholeMailsIsOneDocument(t *testing.T) {
+	t.Parallel()
+	set, err := htmlSet(wholeMail)
+	require.NoError(t, err)
+	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: []byte(`{"digest":{}}`)}
+	var items []string
+	for _, value := range []string{"1", "2", "3"} {
+		payload, err := Payload("t", "", map[string]string{"a": value})
+		require.NoError(t, err)
+		d.Items, items = append(d.Items, notifyq.DigestItem{Payload: payload, ScheduledAt: time.Now()}), append(items, "<h2>s</h2>"+wrappedBody(value))
+	}
+	require.NoError(t, set.Prepare(t.Context(), &d))
+	assert.Equal(t, "<!doctype html>\n"+`<html lang="ar" dir="rtl" xmlns:v="urn:v">`+"\n<head>\n<meta charset=\"utf-8\">\n<title>1</title>\n"+wholeHead+
+		"\n</head>\n<body>"+strings.Join(items, "<hr>")+"</body>\n</html>", text(membersOf(d.Payload)["html"]))
+}
+
+func TestDocumentInALayout(t *testing.T) {
+	t.Parallel()
+	page, _ := renderHTML(t, wholeMail, "1", `<!DOCTYPE html><html lang="en" xmlns:o="urn:o"><head><title>Shop</title>`+
+		`<meta http-equiv="Content-Type" content="text/html"></head><body class="l">{{template "content" .}}<p>Bye</p></body></html>`)
+	assert.Equal(t, "<!DOCTYPE html>\n"+`<html lang="en" xmlns:o="urn:o" xmlns:v="urn:v">`+"\n<head>\n<title>Shop</title>\n"+
+		`<meta http-equiv="Content-Type" content="text/html">`+"\n"+wholeHead+"\n</head>\n"+`<body class="l">`+wrappedBody("1")+"<p>Bye</p></body>\n</html>", page)
+}
+
+func TestOtherNesting(t *testing.T) {
+	t.Parallel()
+	cell := func(attributes, content string) string {
+		return wrapperStart + "><tr><td" + attributes + ">" + content + "</td></tr></table>"
+	}
+	for page, body := range map[string]string{
+		`<html><body id=a>1</body></html><html><body id=b>2</body></html>`: cell(" id=a", "1") + cell(" id=b", "2"),
+		`1<html><body>2</html>3<body>4`:                                    "1" + cell("", "2") + "3" + cell("", "4"),
+		`<div><!DOCTYPE html><p>1</div>`:                                   "<div><p>1</div>",
+	} {
+		assert.Equal(t, "<!DOCTYPE html>\n<html>\n<head>\n\n</head>\n<body>"+body+"</body>\n</html>", finishHTML(page))
+	}
+}
+
+func TestPageWithoutNestingIsNotTouched(t *testing.T) {
+	t.Parallel()
+	for _, page := range []string{
+		"", "<p>a<header>", wholeMail, wholeMail + "<img>", "<html><head></head><head><style></style></head><div>a</div><body>",
+		`<!-- a --><html><!--[if mso]><body class="mso"><![endif]--><body><a title="<html>"><textarea><body></textarea>`,
+	} {
+		assert.Equal(t, page, finishHTML(page))
+	}
+}
+
+func TestTextOf(t *testing.T) {
+	t.Parallel()
+	for page, want := range map[string]string{
+		wholeMail: "{{.Data.a}}",
+		"<h1>Hi\n  <b>A</b>nn</h1><p>a&amp;b<br>c<p>d":                                                                              "Hi Ann\n\na&b\nc\n\nd",
+		`<a href="https://a.example/?a&amp;b"> Open </a>. <a href="x:1">x:1</a> <a href="#top">Top</a>`:                             "Open (https://a.example/?a&b) . x:1 Top",
+		`<a href=TOKEN><img alt=Logo></a><a href=/b><img></a><a href="">c</a>`:                                                      "Logo (TOKEN) /b c",
+		"<ul><li>a<li><p>b</ul><ol><li>c<li>d</ol>":                                                                                 "- a\n\n- b\n\n1. c\n2. d",
+		"<table><tr><th>Tea<td>4</td><tr><td>Sum</td><td>&nbsp;</td><td>4</table>":                                                  "Tea 4\nSum 4",
+		`<div style="DISPLAY: none"><div>a</div><a href=x>b</a></div><p hidden>c<p style="opacity:0.5">d`:                           "d",
+		`<style>/* x */ .a, p.b{display:none} @media (x){.c{display:none}}</style><i class=a>a</i><p class="x b">b</p><i class=c>c`: "c",
+		"a &zwnj;&nbsp;&#847; &shy; می\u200cروم":                                                                                    "a می\u200cروم",
+		`<!--[if mso]><a href=x>Go</a><![endif]--><!--[if !mso]><!--><a href=x style="mso-hide:all">Go</a><!--<![endif]-->`:         "Go (x)",
+		"<p style=\"white-space:pre-wrap\">a\nb</p>":                                                                                "a\nb",
+		strings.Repeat("<div><b>", 20_000) + "deep" + strings.Repeat("</i>", 20_000):                                                "deep",
+	} {
+		assert.Equal(t, want, textOf(page))
+	}
+}
+
+func FuzzDocuments(f *testing.F) {
+	f.Add("<h2>a</h2>" + wholeMail + wholeMail)
+	f.Add(`<body><ol><li><a href=x>a</ol><head><!--[if !mso]><!--><body></html></body><body>`)
+	f.Fuzz(func(t *testing.T, page string) {
+		textOf(page)
+		if finished := finishHTML(page); finished != page {
+			require.False(t, isNested(finished), finished)
+		}
+	})
+}

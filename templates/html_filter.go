@@ -1,0 +1,177 @@
+package templates
+
+import (
+	"fmt"
+	"html"
+	htmltemplate "html/template"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"text/template"
+	"text/template/parse"
+
+	"github.com/notifyq/notifyq"
+)
+
+const (
+	maxSchemes = 50
+	// failsafe is what html/template prints for a value that it rejects.
+	failsafe   = "ZgotmplZ"
+	colourPart = `(?:none|[-+]?(?:\d+\.?\d*|\.\d+)(?:%|deg|g?rad|turn)?)`
+)
+
+var (
+	usualSchemes  = []string{"http", "https", "mailto", "tel", "sms", "cid", "webcal"}
+	unsafeSchemes = schemes{"javascript", "vbscript", "data", "blob", "file"}
+	validScheme   = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9+.-]{0,63}$`)
+
+	numericColour = regexp.MustCompile(`(?i)\b(?:rgb|hsl)a?\( *` + colourPart + `(?:(?: *[,/] *| +)` + colourPart + `){2,3} *\)`)
+	imageSource   = regexp.MustCompile(`^(\s*)(\S*)([\s\w.]*)$`)
+)
+
+// checkSchemes validates Config.URLSchemes.
+func checkSchemes(list []string) error {
+	rule := ""
+	switch {
+	case len(list) > maxSchemes:
+		rule = fmt.Sprintf("must have at most %d schemes", maxSchemes)
+	case slices.ContainsFunc(list, func(s string) bool { return !validScheme.MatchString(s) }):
+		rule = `must have schemes such as "shop": a letter and up to 63 letters, digits, '+', '-' and '.', without "://"`
+	case slices.ContainsFunc(list, unsafeSchemes.has):
+		rule = "must not contain any of " + strings.Join(unsafeSchemes, ", ")
+	default:
+		return nil
+	}
+	return &notifyq.InvalidError{Field: "URLSchemes", Rule: rule}
+}
+
+type schemes []string
+
+func (s schemes) has(scheme string) bool {
+	return slices.ContainsFunc(s, func(own string) bool { return len(own) == len(scheme) && strings.EqualFold(own, scheme) })
+}
+
+// allow reports whether url is relative, or has one of the schemes.
+func (s schemes) allow(url string) bool {
+	scheme, _, found := strings.Cut(url, ":")
+	return !found || strings.Contains(scheme, "/") || s.has(scheme)
+}
+
+// start reports whether text starts with a whole URL.
+func (s schemes) start(text string) bool {
+	scheme, rest, found := strings.Cut(text, ":")
+	return found && s.has(html.UnescapeString(scheme)) && !strings.HasPrefix(rest, " ") || strings.HasPrefix(text, noLink)
+}
+
+// located is a string that knows the action that prints it.
+type located struct{ source, text string }
+
+func (l located) String() string { return l.text }
+
+func locate(source string, value any) any {
+	if text, ok := value.(string); ok {
+		return located{source, text}
+	}
+	return value
+}
+
+// addLocation makes an action pass its source to the filters, if guard has recorded it.
+func addLocation(pipe *parse.PipeNode) {
+	if last := len(pipe.Cmds) - 1; functionOf(pipe, last) == "_present" {
+		pipe.Cmds = append(pipe.Cmds, call("_locate", pipe.Cmds[last].Args[1].Copy()))
+	}
+}
+
+// stock returns what html/template does to a value between two pieces of HTML.
+func stock(before, after string) func(value any) string {
+	parsed := sync.OnceValue(func() *htmltemplate.Template {
+		return htmltemplate.Must(htmltemplate.New("").Parse(before + "{{.}}" + after))
+	})
+	return func(value any) string {
+		var out strings.Builder
+		if parsed().Execute(&out, value) != nil {
+			return failsafe
+		}
+		return out.String()[len(before) : out.Len()-len(after)]
+	}
+}
+
+var (
+	stockText     = stock("", "")
+	stockCSS      = stock("<style>", "</style>")
+	stockSrcset   = stock(`<img srcset="`, `">`)
+	stockName     = stock("<a ", ">")
+	stockUnquoted = stock("<a title=", ">")
+)
+
+// filters replaces each function of html/template that can print failsafe. Its escapers still run after them. Converting
+// values to template.URL instead would also turn off their encoding in a query. If Go renames these functions, its own
+// stricter ones apply, and tests fail.
+func (s schemes) filters() template.FuncMap {
+	const notAllowed = "is not a URL with an allowed scheme"
+	return template.FuncMap{
+		"_html_template_urlfilter": filter("#", notAllowed, func(value any, text string) (string, bool) {
+			_, trusted := value.(htmltemplate.URL)
+			return text, trusted || s.allow(text)
+		}),
+		"_html_template_srcsetescaper": filter("#", notAllowed, s.srcset),
+		"_html_template_cssvaluefilter": filter("", "is not a simple CSS value or a colour", func(value any, text string) (string, bool) {
+			if rest := numericColour.ReplaceAllString(text, " "); rest != text && stockCSS(rest) == rest {
+				return text, true
+			}
+			out := stockCSS(value)
+			return out, out != failsafe || text == failsafe
+		}),
+		// Without a name, a value that follows would belong to the previous attribute.
+		"_html_template_htmlnamefilter": filter("data-removed", "is not a harmless attribute name", func(value any, _ string) (string, bool) {
+			out := stockName(value)
+			return out, out != failsafe
+		}),
+		"_html_template_nospaceescaper": filter("", "", func(value any, text string) (string, bool) {
+			if out := stockUnquoted(value); text != "" && out != "" {
+				return out, true
+			}
+			return signEmpty.with(""), true
+		}),
+	}
+}
+
+func (s schemes) srcset(value any, text string) (string, bool) {
+	switch value.(type) {
+	case htmltemplate.URL, htmltemplate.Srcset:
+		return html.UnescapeString(stockSrcset(value)), true
+	}
+	images := strings.Split(text, ",")
+	for i, image := range images {
+		found := imageSource.FindStringSubmatch(image)
+		if found == nil || !s.allow(found[2]) {
+			return "", false
+		}
+		images[i] = found[1] + html.UnescapeString(stockSrcset(htmltemplate.URL(found[2]))) + found[3]
+	}
+	return strings.Join(images, ","), true
+}
+
+// filter returns a function that prints harmless and a warning for a value that fails check. It keeps the value's notes.
+func filter(harmless, fault string, check func(value any, text string) (string, bool)) func(any) string {
+	return func(value any) string {
+		v, ok := value.(located)
+		if !ok {
+			v = located{"a variable", html.UnescapeString(stockText(value))}
+		}
+		var found job
+		if text := string(found.takeNotes([]byte(v.text))); text != v.text {
+			value, v.text = text, text
+		}
+		out, ok := check(value, v.text)
+		if !ok {
+			out = harmless
+			found.add(note{text: strings.ReplaceAll(v.source, "; ", ";") + " was left out, because it " + fault})
+		}
+		for _, n := range found.notes {
+			out += n.String()
+		}
+		return out
+	}
+}
