@@ -89,10 +89,12 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 		info, err := fs.Stat(fsys, name)
 		if err == nil && info.IsDir() {
 			err = readSources(fsys, name, into)
-		} else if err == nil && (strings.EqualFold(path.Ext(name), extension) || locale.IsCatalogue(name)) {
+		} else if err == nil && (isTemplate(name) || locale.IsCatalogue(name)) {
 			var source []byte
 			source, err = fs.ReadFile(fsys, name)
 			into[name] = strings.ReplaceAll(strings.TrimPrefix(string(source), "\uFEFF"), "\r\n", "\n")
+		} else if err == nil {
+			into[name] = "" // it may be a misnamed template
 		}
 		if err != nil {
 			return err
@@ -113,6 +115,8 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 	for _, name := range slices.Sorted(maps.Keys(sources)) {
 		if locale.IsCatalogue(name) {
 			catalogues[name] = sources[name]
+		}
+		if !isTemplate(name) || isStrayLayout(name) {
 			continue
 		}
 		dir, stem := path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension)
@@ -140,9 +144,10 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		return nil, errors.New("found no templates, such as welcome/email.tmpl")
 	}
 	l.catalogue, l.warnings = locale.Load(catalogues)
+	l.warnings = append(l.warnings, l.unusedFiles()...)
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
 		if l.files[key], err = l.compile(paths[key], key, parsed[key], l.layoutOf(key)); err != nil {
-			return nil, err
+			return nil, l.withRightName(paths[key], err)
 		}
 	}
 	return l, l.addCombined()

@@ -21,6 +21,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -54,8 +55,9 @@ type Config struct {
 
 // Set is a set of parsed templates. It is safe for concurrent use.
 type Set struct {
-	words // for the unsubscribe and preference pages
-	cfg   Config
+	words   // for the unsubscribe and preference pages
+	samples // for the preview
+	cfg     Config
 
 	mu      sync.Mutex
 	library *library
@@ -82,6 +84,7 @@ func New(cfg Config) (*Set, error) {
 		cfg.Logger = slog.Default()
 	}
 	s := &Set{cfg: cfg}
+	s.samples = sample.NewSource(s.preview)
 	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
 		l, _ := s.current() // while a file is broken, it is the previous version
 		return l.catalogue, l.locale

@@ -45,7 +45,9 @@ func (n *Node) loadTemplates() (*templates.Set, error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %s is not a readable directory", dir)
 	}
-	set, err := templates.New(templates.Config{FS: os.DirFS(dir), Reload: n.cfg.Inbox, Logger: n.log})
+	cfg := n.cfg.Settings.Templates()
+	cfg.Reload, cfg.Logger = n.cfg.Inbox, n.log
+	set, err := templates.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %w", err)
 	}

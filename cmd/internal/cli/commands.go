@@ -13,6 +13,7 @@ type command struct {
 	summary    string // one line
 	more       string // shown in the command's -help
 	example    string
+	local      bool // it does not use the API
 	prepare    func(*flag.FlagSet) run
 	// ended, if set, replaces the default error reporting and returns the exit code.
 	ended func(*session, error) int
@@ -27,6 +28,7 @@ func commands() []command {
 		tenantsCommand(), auditCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
 		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), sendersCommand(), suppressionsCommand(),
+		templatesCommand(),
 	}
 }
 

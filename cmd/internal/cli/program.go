@@ -99,7 +99,7 @@ func (s *session) do(ctx context.Context, c *command, args []string) int {
 		return exitDone
 	}
 	if err == nil {
-		err = s.connect()
+		err = s.connect(c.local)
 	}
 	if err == nil {
 		err = run(s, ctx, args)
@@ -155,14 +155,17 @@ func (s *session) bind(flags *flag.FlagSet) {
 	flags.StringVar(&s.form, "o", s.form, "output `format`: table, or json for one object per line")
 }
 
-// connect applies the global flags and creates the API client.
-func (s *session) connect() (err error) {
+// connect applies the global flags and creates the API client, unless the command is local.
+func (s *session) connect(local bool) (err error) {
 	switch s.form {
 	case "", "table":
 	case "json":
 		s.json = true
 	default:
 		return usageError("-o must be table or json")
+	}
+	if local {
+		return nil
 	}
 	if s.client, err = newClient(s.url, s.keyFile, s.env); err != nil {
 		return err

@@ -119,7 +119,7 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			require.NoError(t, err)
 			continue
 		}
-		got := api.run(t, args[1:]...)
+		got := api.call(t, Program{Args: args[1:], Stdin: strings.NewReader(""), Environ: []string{"TEMPLATES_DIR=../../../examples/tracker/templates"}})
 		require.Equal(t, exitDone, got.code, "%s: %s", c.example, got.err)
 	}
 	for _, args := range []string{"", "x", "status -x", "status x", "explain", "explain a b", "-o xml status"} {

@@ -3,7 +3,6 @@ package provider
 import (
 	"errors"
 	"log/slog"
-	"os"
 	"slices"
 
 	"github.com/notifyq/notifyq"
@@ -19,7 +18,7 @@ import (
 func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Logger) *inbox.Inbox {
 	in := &inbox.Inbox{Console: s.Console, Check: func(d notifyq.Delivery) []inbox.Refusal { return refusals(s, d) }}
 	if s.TemplatesDir != "" {
-		in.Templates = os.DirFS(s.TemplatesDir)
+		in.Templates = s.Templates()
 	}
 	for _, p := range set.made {
 		if mock, ok := p.(*demo.Provider); ok {

@@ -43,6 +43,7 @@ func (c *checker) check() {
 	c.checkChannelSettings()
 	c.checkMetrics()
 	c.checkUsers()
+	c.checkTemplatesDir()
 	c.need(len(s.Reports.TwilioTokens) > 0, "PUBLIC_URL", "is required with REPORTS_TWILIO_TOKEN, because Twilio signs the URL")
 	if c.whole("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {
 		c.add("WORKER_BATCH_SIZE", "must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput")

@@ -15,11 +15,12 @@ import (
 // Compared returns the settings that the health report compares between processes, in addition to those that the library
 // registers. They include no credential.
 func (s Settings) Compared(role Role) []notifyq.Setting {
-	templates := notifyq.Setting{Name: "TEMPLATES_DIR"}
+	all := append(s.apiDefaults(role), notifyq.Setting{Name: "TEMPLATES_DIR"})
 	if s.TemplatesDir != "" {
-		templates.Value = "set" // the path may differ between machines
+		all[len(all)-1].Value = "set" // the path may differ between machines
+		all = append(all, notifyq.Setting{Name: "TEMPLATES_URL_SCHEMES", Value: commas(s.TemplatesURLSchemes)},
+			notifyq.Setting{Name: "TEMPLATES_LOCALE", Value: strings.ToLower(strings.ReplaceAll(s.TemplatesLocale, "_", "-"))})
 	}
-	all := append(s.apiDefaults(role), templates)
 	if s.Users && role == RoleWorker {
 		all = append(all, notifyq.Setting{Name: "USERS_RETENTION_DAYS", Value: strconv.Itoa(s.UsersRetentionDays)})
 	}

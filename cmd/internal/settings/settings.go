@@ -59,7 +59,10 @@ type Settings struct {
 	RecipientForms   string // one of the Forms constants
 	RecipientCountry string
 	EmailSenders     *message.Senders // nil without allow-lists
-	TemplatesDir     string
+
+	TemplatesDir        string
+	TemplatesLocale     string
+	TemplatesURLSchemes []string
 
 	WorkerConcurrency     int
 	WorkerPayloadMemoryMB int

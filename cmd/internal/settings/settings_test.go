@@ -114,6 +114,8 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"RECIPIENT_FORMS":                {"canary", "Together", "true"},
 		"EMAIL_SENDERS":                  {"*", "shop.example,acme=acme.example"},
 		"RECIPIENT_COUNTRY":              {"canary", "gb", "UK", "GB "},
+		"TEMPLATES_LOCALE":               {"canary.UTF-8", "de,canary"},
+		"TEMPLATES_URL_SCHEMES":          {"canary/x", "shop,javascript"},
 		"WORKER_CONCURRENCY":             {"0", "10001"},
 		"WORKER_BATCH_SIZE":              {"0", "10001"},
 		"WORKER_POLL_INTERVAL_MS":        {"0", "9", "1s", "3600001"},
@@ -173,7 +175,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 86)
+	require.Len(t, names, 88)
 }
 
 // A setting that this role ignores may be used later, and is logged at startup.

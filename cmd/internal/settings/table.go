@@ -106,6 +106,9 @@ func jobRows(s *Settings) []setting {
 		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
 		row("TEMPLATES_DIR", "", directory(&s.TemplatesDir),
 			"directory of templates, with which the API checks templated payloads and the worker renders them"),
+		row("TEMPLATES_LOCALE", "", templatesLocale(&s.TemplatesLocale), "default language of templates, which is also the language of files that name none"),
+		row("TEMPLATES_URL_SCHEMES", "", urlSchemes(&s.TemplatesURLSchemes),
+			"URL schemes that a template's variable may give a link, in addition to http, https, mailto, tel, sms, cid and webcal"),
 	)
 }
 

@@ -3,12 +3,12 @@ package inbox
 
 import (
 	"bytes"
-	"io/fs"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/templates"
 )
 
 // The oldest messages are dropped beyond these limits.
@@ -31,8 +31,8 @@ type Inbox struct {
 	Check func(notifyq.Delivery) []Refusal
 	// Console enables links to the console's job pages.
 	Console bool
-	// Templates, if set, is a directory of templates to preview.
-	Templates fs.FS
+	// Templates are previewed if their FS is set.
+	Templates templates.Config
 
 	mu      sync.Mutex
 	entries []*entry // newest first

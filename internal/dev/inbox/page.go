@@ -38,7 +38,7 @@ type page struct {
 // downloads one of its files, and list returns only the list, which the page polls. The parameter template previews a
 // template instead.
 func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	p := page{Entries: in.list(), Console: in.Console, Nonce: rand.Text(), HasTemplates: in.Templates != nil}
+	p := page{Entries: in.list(), Console: in.Console, Nonce: rand.Text(), HasTemplates: in.Templates.FS != nil}
 	h := w.Header()
 	h.Set("Content-Security-Policy", policy+"; script-src 'nonce-"+p.Nonce+"'")
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -54,7 +54,7 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case query.Has("template") && p.HasTemplates:
-		p.showPreview(r.Context(), in.Templates, query.Get("template"), query.Has("digest"))
+		p.showPreview(in.Templates, query.Get("template"), query.Has("digest"))
 		p.render(w, "previews")
 	case query.Has("list"):
 		p.render(w, "list")

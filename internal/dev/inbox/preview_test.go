@@ -3,10 +3,13 @@ package inbox
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/templates"
 )
 
 func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
@@ -18,12 +21,14 @@ func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
 		"a/email.de.tmpl":      `{{define "subject"}}Hallo {{.Locale}}{{end}}{{define "text"}}t{{end}}`,
 		"a/push.ios.tmpl":      `Pushed to {{.User.Name}}`,
 		"a/sample.json":        `{"who":"<Ben>"}`,
+		"a/sms.fil.tmpl":       `{{.Locale}}’{{if .Data.woh}}!{{end}}`,
+		"b/email.html":         `<p>Hi</p>`,
 		"b/sms.tmpl":           `{{.Data.code}}`,
 		"digest/email.de.tmpl": `{{define "subject"}}Neu{{end}}{{define "text"}}{{range .Items}}{{.Text}}{{end}}{{end}}`,
 	} {
 		dir[name] = &fstest.MapFile{Data: []byte(source)}
 	}
-	in := &Inbox{Templates: dir}
+	in := &Inbox{Templates: templates.Config{FS: dir}}
 	get := func(query string) string {
 		w := httptest.NewRecorder()
 		in.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/inbox"+query, nil))
@@ -38,10 +43,17 @@ func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
 		"?template=a/push.ios.tmpl":      `class="bubble".*Pushed to Ann`,
 		"?template=b/sms.tmpl":           `b/sms.tmpl:1:\d+: .Data.code is missing`,
 		"?template=digest/email.de.tmpl": `(?s)Neu.*The text of the item`,
+		"?template=a/sms.fil.tmpl":       `(?s)sms.fil.tmpl <span class="warn">Warning.*1 SMS segment in UCS-2.*Warnings.*woh is optional.*class="bubble" dir="auto">fil’`,
+		"?template=b/email.html":         `(?s)email.html <span class="warn">Unused.*b/sms.tmpl <span class="bad">Error.*did you mean b/email.tmpl`,
 		"?template=a/sample.json":        `Template not found`,
 	} {
 		require.Regexp(t, want, get(query))
 	}
+	require.Equal(t, 1, strings.Count(get("?template=b/sms.tmpl"), "is missing"))
+
+	in.Templates.Locale = "fr"
+	dir["b/sms.tmpl"].Data = []byte("In {{.Locale}}")
+	require.Contains(t, get("?template=b/sms.tmpl"), "In fr")
 	dir["b/sms.tmpl"].Data = []byte("\n{{")
 	require.Contains(t, get("?template"), "b/sms.tmpl:2")
 }

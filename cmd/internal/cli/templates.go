@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/templates"
+)
+
+func templatesCommand() command {
+	return command{
+		name: "templates", args: "check [DIR]", summary: "render every template with its sample.json and report faults", local: true,
+		more: "It needs no API and no database. DIR defaults to TEMPLATES_DIR.\n" +
+			"Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the server.\nThe exit code is 1 if there is an error.",
+		example: "notifyq templates check -strict",
+		prepare: func(flags *flag.FlagSet) run {
+			strict := flags.Bool("strict", false, "also exit with 1 if there is a warning")
+			return func(s *session, _ context.Context, args []string) error {
+				if len(args) == 0 || args[0] != "check" || len(args) > 2 {
+					return usageError("expected check, and at most one directory")
+				}
+				dir := append(args, s.env("TEMPLATES_DIR"))[1]
+				findings, err := s.checkTemplates(dir)
+				if err != nil {
+					return err
+				}
+				return s.printFindings(dir, findings, *strict)
+			}
+		},
+	}
+}
+
+var (
+	templateSettings = map[string]string{"Locale": "TEMPLATES_LOCALE", "URLSchemes": "TEMPLATES_URL_SCHEMES"}
+	leadingFile      = regexp.MustCompile(`^(?i:[^:]*?\.tmpl\b)`)
+)
+
+func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
+	if dir == "" {
+		return nil, usageError("pass the directory, or set TEMPLATES_DIR")
+	}
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		return nil, fmt.Errorf("%s is not a readable directory", dir)
+	}
+	set, err := templates.New(templates.Config{
+		FS: os.DirFS(dir), Logger: slog.New(slog.DiscardHandler), Locale: s.env("TEMPLATES_LOCALE"),
+		URLSchemes: strings.Fields(strings.ReplaceAll(strings.ToLower(s.env("TEMPLATES_URL_SCHEMES")), ",", " ")),
+	})
+	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		field, _, _ := strings.Cut(invalid.Field, "[")
+		return nil, usageError("%s %s", cmp.Or(templateSettings[field], field), invalid.Rule)
+	} else if err != nil {
+		text := strings.TrimPrefix(err.Error(), "templates: ")
+		finding := templates.Finding{Severity: slog.LevelError, Message: text}
+		if file := leadingFile.FindString(text); !strings.HasPrefix(text, "found no") {
+			finding.File = file
+		}
+		return []templates.Finding{finding}, nil
+	}
+	return set.Check(), nil
+}
+
+func (s *session) printFindings(dir string, findings []templates.Finding, strict bool) error {
+	counts, colours := map[slog.Level]int{}, map[slog.Level]colour{slog.LevelError: red, slog.LevelWarn: yellow}
+	for _, f := range findings {
+		counts[f.Severity]++
+		if !s.json {
+			s.headline(colours[f.Severity], fmt.Sprintf("%-6s", f.Severity), f.Message)
+		} else if raw, err := json.Marshal(f); err != nil || s.object(raw) != nil {
+			return errors.New("cannot write the findings")
+		}
+	}
+	summary := fmt.Sprintf("%s has %s and %s", dir, count(counts[slog.LevelError], "error"), count(counts[slog.LevelWarn], "warning"))
+	if counts[slog.LevelError] > 0 || strict && counts[slog.LevelWarn] > 0 {
+		return errors.New(summary)
+	}
+	if !s.json {
+		s.println("OK: " + summary + ".")
+	}
+	return nil
+}

@@ -1,0 +1,293 @@
+package templates
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/size"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+	"github.com/notifyq/notifyq/message"
+)
+
+// Finding is a result of [Set.Check].
+type Finding struct {
+	// File is a path in Config.FS. It is empty if the files cannot be loaded.
+	File string `json:"file"`
+	// Severity is slog.LevelError if a job would be refused or arrive broken, slog.LevelWarn for a likely mistake, and
+	// otherwise slog.LevelInfo.
+	Severity slog.Level `json:"severity"`
+	// Message starts with the file, and with the line if that is known.
+	Message string `json:"message"`
+}
+
+const (
+	sampleName  = "sample.json"
+	sampleLink  = "https://example.com/unsubscribe"
+	sampleItems = 3
+)
+
+// samples keeps the embedded field unexported.
+type samples = sample.Source
+
+var (
+	missingVariable = regexp.MustCompile(`: \$?\.Data\.(\w+) is missing$`)
+	encodedAction   = regexp.MustCompile(`(?i)%7B%7B|(href|src)\s*=\s*["']?[^"'\s>]*(&#0*123;|&#x0*7B;|&lbrace;|&lcub;){2}`)
+)
+
+// Check renders every file with the variables in its directory's sample.json, as scheduling would: with and without an
+// unsubscribe link, and as a digest. It returns its findings in the order of their files. It needs no database.
+func (s *Set) Check() []Finding {
+	// A second copy of the files records the optional variables, so that jobs do not pay for it.
+	c, cfg, supplied := &checker{fs: s.cfg.FS}, s.cfg, map[string]bool{}
+	cfg.Funcs = map[string]any{"_optional": func(source string, value any, names ...string) any {
+		found := optional(source, value, names...)
+		supplied[source] = supplied[source] || found != nil
+		return found
+	}}
+	maps.Copy(cfg.Funcs, s.cfg.Funcs)
+	l, err := s.current()
+	if err == nil {
+		c.library, err = load(cfg, l.sources)
+	}
+	if err != nil {
+		return []Finding{{Severity: slog.LevelError, Message: err.Error()}}
+	}
+	clear(supplied) // loading runs the HTML without variables
+	for _, key := range slices.Sorted(maps.Keys(c.files)) {
+		if path.Dir(key) != combined {
+			c.checkFile(c.files[key])
+		}
+	}
+	c.checkSources()
+	warnings := slices.Clone(c.warnings)
+	for _, source := range slices.Sorted(maps.Keys(supplied)) {
+		if !supplied[source] {
+			warnings = append(warnings, source+" is optional and not in "+sampleName+"; it may be misspelled, and its use is not checked")
+		}
+	}
+	for _, warning := range warnings {
+		name, _, _ := strings.Cut(warning, ":")
+		c.add(slog.LevelWarn, name, warning)
+	}
+	slices.SortStableFunc(c.findings, func(a, b Finding) int { return cmp.Compare(a.File, b.File) })
+	return c.findings
+}
+
+type checker struct {
+	*library
+	fs       fs.FS
+	findings []Finding
+}
+
+func (c *checker) add(severity slog.Level, name, text string) {
+	if !strings.HasPrefix(text, name+":") {
+		text = name + ": " + text
+	}
+	if found := (Finding{name, severity, text}); !slices.Contains(c.findings, found) {
+		c.findings = append(c.findings, found)
+	}
+}
+
+func (c *checker) checkSources() {
+	for name, source := range c.sources {
+		for i, line := range strings.Split(source, "\n") {
+			if encodedAction.MatchString(line) {
+				c.add(slog.LevelError, name, fmt.Sprintf("%s:%d: has a link whose action is encoded, and never runs; write it with {{ and }}", name, i+1))
+			}
+		}
+		if rest, ok := strings.CutPrefix(name, "templates/"); ok && isTemplate(name) && strings.Contains(rest, "/") {
+			c.add(slog.LevelWarn, "templates", `is part of the templates' names, so this is probably the parent of the right directory`)
+		}
+	}
+}
+
+func (c *checker) checkFile(f *file) {
+	samplePath := path.Join(path.Dir(f.path), sampleName)
+	data, err := readSample(c.fs, samplePath)
+	if errors.Is(err, fs.ErrNotExist) {
+		c.add(slog.LevelInfo, f.path, "is rendered without variables, because "+samplePath+" does not exist")
+	} else if err != nil {
+		c.add(slog.LevelError, samplePath, err.Error())
+		return
+	}
+	for _, unsubscribe := range []link{sampleLink, ""} {
+		j, rendered, err := c.renderSample(f, data, unsubscribe, false)
+		if err != nil {
+			c.addErrors(f, data, unsubscribe, err)
+			return
+		}
+		c.addNotes(f, j.notes)
+		switch {
+		case unsubscribe != "":
+			c.checkMessage(f, j, rendered)
+		case rendered.printsNoLink() && baseOf(string(j.channel)) == "inbox":
+			c.add(slog.LevelError, f.path, "prints .UnsubscribeURL, which an inbox item does not have")
+		case rendered.printsNoLink():
+			c.add(slog.LevelInfo, f.path, "always prints .UnsubscribeURL, so its jobs need a category with unsubscribe links")
+		}
+		c.checkDigest(f, data, unsubscribe)
+	}
+}
+
+// addErrors reports err. Rendering stops at a missing variable, so it tries stand-ins to find the next one.
+func (c *checker) addErrors(f *file, data members, unsubscribe link, err error) {
+	missing := missingVariable.FindStringSubmatch(err.Error())
+	if missing == nil || data[missing[1]] != nil {
+		c.add(slog.LevelError, f.path, err.Error())
+		return
+	}
+	c.add(slog.LevelError, f.path, err.Error()+" from "+sampleName)
+	for _, standIn := range []string{`[]`, `1`, `"2030-01-31"`} {
+		more := data.with(members{missing[1]: []byte(standIn)})
+		if _, _, err := c.renderSample(f, more, unsubscribe, false); err != nil && missingVariable.MatchString(err.Error()) {
+			c.addErrors(f, more, unsubscribe, err)
+			return
+		}
+	}
+}
+
+func (c *checker) addNotes(f *file, notes []note) {
+	for _, n := range notes {
+		if n.refused {
+			c.add(slog.LevelError, f.path, n.text)
+		} else {
+			c.add(slog.LevelWarn, f.path, n.text)
+		}
+	}
+}
+
+func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
+	j, rendered, err := c.renderSample(f, data, unsubscribe, true)
+	switch {
+	case err != nil && strings.HasPrefix(err.Error(), digestTemplate+"/"): // this template may never be part of a digest
+		c.add(slog.LevelWarn, f.path, "cannot be an item of a digest: "+err.Error())
+	case err != nil:
+		c.add(slog.LevelError, f.path, err.Error()+" in a digest")
+	case f.language != "" && !c.catalogue.Has(f.language) && bytes.Contains(rendered.encode(), []byte(c.catalogue.In().Count("digest.title", sampleItems))):
+		c.add(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
+	}
+	// Repeating the sample can make any digest too long.
+	c.addNotes(f, slices.DeleteFunc(j.notes, func(n note) bool { return strings.HasPrefix(n.text, "the message was shortened") }))
+}
+
+func (c *checker) checkMessage(f *file, j *job, m members) {
+	var err error
+	switch baseOf(string(j.channel)) {
+	case "email":
+		_, err = message.ParseEmail(m.payload())
+	case "sms":
+		_, err = message.ParseSMS(m.payload())
+	case "push":
+		_, err = message.ParsePush(m.payload())
+	}
+	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		c.add(slog.LevelError, f.path, "the built-in providers would refuse it: "+invalid.Field+" "+invalid.Rule)
+	}
+	if page := text(m["html"]); len(page) > size.GmailClipBytes {
+		c.add(slog.LevelWarn, f.path, fmt.Sprintf("has %d bytes of HTML, and Gmail clips mail after %d", len(page), size.GmailClipBytes))
+	}
+	if sms := cmp.Or(text(m["text"]), text(m["body"])); sms != "" && j.limitsOf(f, m) == size.SMS {
+		c.checkSMS(f, sms)
+	}
+}
+
+func (c *checker) checkSMS(f *file, sms string) {
+	n, unit := size.Segments(sms), "segments"
+	if n == 1 {
+		unit = "segment"
+	}
+	others := slices.DeleteFunc([]rune(sms), func(r rune) bool { return size.IsGSM(string(r)) })
+	if len(others) == 0 {
+		c.add(slog.LevelInfo, f.path, fmt.Sprintf("is %d SMS %s in GSM-7", n, unit))
+		return
+	}
+	// A language may need its letters, but punctuation and emoji can be replaced.
+	letter, severity := slices.IndexFunc(others, unicode.IsLetter), slog.LevelInfo
+	if letter < 0 && n > 1 {
+		severity = slog.LevelWarn
+	}
+	c.add(severity, f.path, fmt.Sprintf("is %d SMS %s in UCS-2, because GSM-7 lacks %#U", n, unit, others[max(letter, 0)]))
+}
+
+// readSample returns the variables in a sample. Its error starts with the file, unless that does not exist.
+func readSample(fsys fs.FS, name string) (members, error) {
+	source, err := fs.ReadFile(fsys, name)
+	if err != nil {
+		return nil, err
+	}
+	source = bytes.TrimPrefix(source, []byte("\uFEFF"))
+	if bytes.Contains(source, []byte{0}) {
+		return nil, fmt.Errorf("%s: must be UTF-8, not UTF-16", name)
+	}
+	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(source, strictjson.Limits{})); ok {
+		if err := json.Unmarshal(source, new(json.RawMessage)); err != nil {
+			broken.Rule += ": " + err.Error() // it names the character
+		}
+		return nil, fmt.Errorf("%s:%d: %s", name, bytes.Count(source[:broken.Offset], []byte("\n"))+1, broken.Rule)
+	}
+	if source = bytes.TrimSpace(source); !isObject(source) {
+		return nil, fmt.Errorf("%s: must be a JSON object of variables", name)
+	}
+	return membersOf(source), nil
+}
+
+// renderSample renders f for a job that selects it. The job has the notes, also after an error.
+func (l *library) renderSample(f *file, data members, unsubscribe link, digest bool) (*job, members, error) {
+	channel, wanted := strings.TrimSuffix(path.Base(f.path), path.Ext(f.path)), ""
+	if ending := path.Ext(channel); ending != "" && locale.IsLanguage(ending[1:]) {
+		channel, wanted = strings.TrimSuffix(channel, ending), ending[1:]
+	}
+	j := &job{library: l, channel: notifyq.Channel(strings.ToUpper(channel)), link: unsubscribe}
+	m := templated{name: path.Dir(f.path), locale: wanted, data: data.encode(), user: user{"ann", "Ann Example"}}
+	now := time.Now().Truncate(time.Hour) // the preview reloads when its content changes
+	v := j.view(m, now)
+	if m.name == digestTemplate { // it shows other templates' messages, and a worker would skip it if it failed
+		item := j.view(m, now)
+		item.show("A sample item", "The text of the item.", "")
+		v.items = slices.Repeat([]*view{item}, sampleItems)
+	} else if digest {
+		reference := members{"name": quote(m.name), "locale": quote(wanted), "data": m.data}
+		payload := content.WithTemplate([]byte(`{}`), reference.encode(), m.user.ID, m.user.Name)
+		rendered, err := j.digest("", slices.Repeat([]notifyq.DigestItem{{ScheduledAt: now, Payload: payload}}, sampleItems))
+		return j, rendered, err
+	}
+	rendered, excess, err := j.alone(f, v, nil)
+	if refusal := j.refusal(f, excess); err == nil && refusal != nil {
+		j.add(note{text: refusal.Error(), refused: true})
+	}
+	return j, rendered, err
+}
+
+// preview is the Set's sample.Renderer.
+func (s *Set) preview(name string, digest bool) (channel string, payload []byte, err error) {
+	l, err := s.current()
+	if err != nil {
+		return "", nil, err
+	}
+	f := l.files[path.Join(path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension))]
+	if f == nil { // a layout, a sample or an unused file
+		return "", nil, nil
+	}
+	data, err := readSample(s.cfg.FS, path.Join(path.Dir(name), sampleName))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", nil, err
+	}
+	j, rendered, err := l.renderSample(f, data, sampleLink, digest)
+	return string(j.channel), rendered.payload(), err
+}
