@@ -259,7 +259,7 @@ func (it item) convert(to dialect) {
 		return
 	}
 	for _, s := range []*escaped{&it.view.Subject, &it.view.Text} {
-		*s = escaped(to.markup.escape(from.markup.unescape(string(*s))))
+		*s = escaped(to.markup.escape(size.TelegramText(string(*s), from.mode, true)))
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	summaries "github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -193,4 +195,45 @@ func TestAMissingLinkHoldsBackNoPlainItem(t *testing.T) {
 			require.Equal(t, c.want, got.Text)
 		})
 	}
+}
+
+func TestADigestIsInTheLanguageOfItsItems(t *testing.T) {
+	t.Parallel()
+	set := load(t, "layout.de.tmpl", `«text:{{template "content" .}} Gruß»`, "messages.fr.json", `{"digest.title": "{count} nouveautés"}`,
+		"t/email.tmpl", "«subject:s»t", "t/email.de.tmpl", "«subject:s»t", "t/email.fr.tmpl", "«subject:s»t", "t/sms.de.tmpl", strings.Repeat("a", 900))
+	for locale, want := range map[string]string{"de-AT": "3 neue Benachrichtigungen", "fr": "3 nouveautés", "es": "3 new notifications"} {
+		got := deliver(t, set, digest("EMAIL", slices.Repeat([][]byte{payload("t", locale, "{}")}, 3)...))
+		require.Equal(t, want, got.Subject)
+		require.Equal(t, locale == "de-AT", strings.HasSuffix(got.Text, "Gruß"))
+	}
+	require.Regexp(t, `^a+\nund 2 weitere$`, deliver(t, set, digest("SMS", slices.Repeat([][]byte{payload("t", "de", "{}")}, 3)...)).Text)
+}
+
+func TestTheDefaultSummaryIsInTheDefaultLanguage(t *testing.T) {
+	t.Parallel()
+	item := []byte(`{"text":"` + strings.Repeat("a", 150) + ` {{unsubscribe_url}}"}`)
+	stored, err := summaries.Rewrite("SMS", "", slices.Repeat([]summaries.Item{{Payload: item}}, 5))
+	require.NoError(t, err)
+	in := func(locale string) *notifyq.Delivery {
+		set, err := templates.New(templates.Config{Locale: locale, FS: files("messages.it.json", "{}")})
+		require.NoError(t, err)
+		d := digest("SMS", slices.Repeat([][]byte{item}, 5)...)
+		d.Payload = stored
+		d.Payload = []byte(send(t, set, *d))
+		return d
+	}
+	require.Equal(t, string(optout.Fill(stored, optOut)), string(in("").Payload), "the catalogue has the same English words")
+	require.Regexp(t, `"text":"(- a+\\n){3}und 2 weitere\\nAb\pL+: `+optOut+`","title":"5 neue Benachrichtigungen"`, string(in("de").Payload))
+}
+
+func TestATelegramListKeepsItsParseMode(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/telegram.tmpl", `«markup:markdown»*{{.Data.v}}*«json:{"telegram":{"parse_mode":"MarkdownV2"}}»`, "h/telegram.tmpl", "<b>h</b>")
+	item := payload("t", "", `{"v":"a.<"}`)
+	got := deliver(t, set, digest("TELEGRAM", item, []byte(`{"text":"b."}`)))
+	require.Equal(t, "*a\\.\\<*\nb\\.", got.Text)
+	require.JSONEq(t, `{"parse_mode":"MarkdownV2"}`, string(got.Telegram))
+	got = deliver(t, set, digest("TELEGRAM", item, payload("h", "", "{}")))
+	require.Equal(t, "a.&lt;\n<b>h</b>", got.Text)
+	require.JSONEq(t, `{"parse_mode":"HTML"}`, string(got.Telegram))
 }

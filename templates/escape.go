@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"html"
 	htmltemplate "html/template"
 	"net/url"
 	"reflect"
@@ -41,8 +40,6 @@ var (
 	slackEscaper    = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 	telegramEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;", "'", "&#39;")
 	punctuation     = regexp.MustCompile(`[[:punct:]]`)
-	backslashed     = regexp.MustCompile(`\\([[:punct:]])`)
-	tag             = regexp.MustCompile(`<[^<>]*>`)
 	scriptURL       = regexp.MustCompile(`^(?i:javascript|vbscript|data):`)
 )
 
@@ -54,20 +51,6 @@ func (m markup) escape(s string) string {
 		return telegramEscaper.Replace(s)
 	case markdown:
 		return punctuation.ReplaceAllString(s, `\$0`)
-	default:
-		return s
-	}
-}
-
-// unescape returns the text that s shows, as far as that needs no parser.
-func (m markup) unescape(s string) string {
-	switch m {
-	case slack:
-		return html.UnescapeString(s)
-	case telegram:
-		return html.UnescapeString(tag.ReplaceAllString(s, ""))
-	case markdown:
-		return backslashed.ReplaceAllString(s, "$1")
 	default:
 		return s
 	}
@@ -259,6 +242,8 @@ func (o *output) markup() markup {
 
 func (o *output) kindOf(s string) variableKind {
 	switch {
+	case o.lengths.byIndex == nil && o.lengths.shown == 0: // most messages fit, and looking for links is slow
+		return fixedText
 	case size.IsLink(s):
 		return wholeLink
 	case slices.Contains(o.path, "data"):

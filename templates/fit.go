@@ -122,6 +122,12 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 		}
 		return d, measure(limits, d.with(kept))
 	}
+	if j.known != nil {
+		if d, left := try(j.known); len(left) == 0 {
+			j.shortened(broken[0])
+			return d.members, nil, nil
+		}
+	}
 	chosen := map[int]int{}
 	for _, s := range steps {
 		d, left := try(chosen)
@@ -131,6 +137,7 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 		}
 		if len(left) == 0 {
 			j.shortened(broken[0])
+			j.chosen = chosen
 			return d.members, nil, nil
 		}
 	}

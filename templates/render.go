@@ -8,10 +8,7 @@ import (
 	"fmt"
 	htmltemplate "html/template"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -63,6 +60,9 @@ type job struct {
 	sensitive bool // it is never shortened
 
 	language string // of a digest's own words
+
+	// known are lengths that made the same variables fit for another user. chosen are those that fit searched for.
+	known, chosen map[int]int
 
 	notes []note
 	// The file that is running, and the HTML that its text may be derived from.
@@ -296,120 +296,3 @@ func describe(f *file, err error) error {
 	return fmt.Errorf("%s failed with this job's variables", at)
 }
 
-// checked is the result of rendering a job at scheduling, without its kept members.
-type checked struct {
-	rendered  members
-	needsLink bool // the job or its digest prints the unsubscribe link unconditionally
-}
-
-// check renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
-func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
-	f, err := l.find(m.name, n.Channel, m.locale)
-	if err != nil {
-		return checked{}, err
-	}
-	now := time.Now().Truncate(time.Minute)
-	m.user.ID = cmp.Or(m.user.ID, n.User)
-	key := cacheKey{file: f, locale: m.locale, data: string(m.data), minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
-	if f.limits != unlimited { // kept members count towards the limits, but each browser has its own subscription
-		key.kept = string(m.kept.with(members{"subscription": strconv.AppendBool(nil, m.kept["subscription"] != nil)}).encode())
-	}
-	if result, ok := l.cache.get(key, m.user, n.TimeZone); ok {
-		return result, nil
-	}
-	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone, sensitive: n.Sensitive}
-	v, item := j.view(m, now), notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
-	try := func() (alone, whole members, err error) {
-		alone, excess, err := j.alone(f, v, m.kept)
-		if err == nil && key.item {
-			whole, err = j.digest("", []notifyq.DigestItem{item, item})
-		}
-		return alone, whole, cmp.Or(err, j.refusal(f, excess))
-	}
-	alone, whole, err := try()
-	result := checked{alone, j.usedLink && (alone.printsNoLink() || whole.printsNoLink())}
-	switch {
-	case err != nil:
-	case result.needsLink && strings.EqualFold(string(n.Channel), "INBOX"):
-		err = fmt.Errorf("%s: prints .UnsubscribeURL, which an inbox item does not have", f.path)
-	case j.usedLink:
-		j.link = "https://example.com/unsubscribe"
-		_, _, err = try()
-	}
-	if err != nil {
-		return checked{}, err
-	}
-	l.cache.put(key.and(j.usedUser, m.user, j.usedZone, n.TimeZone), result)
-	return result, nil
-}
-
-// refusal returns the faults that stop a job only at scheduling.
-func (j *job) refusal(f *file, excess *size.Excess) error {
-	switch i := slices.IndexFunc(j.notes, func(n note) bool { return n.refused }); {
-	case i >= 0:
-		return errors.New(j.notes[i].text)
-	case excess == nil:
-		return nil
-	case j.sensitive:
-		return fmt.Errorf("%s: %s %s, and a sensitive message is never shortened", f.path, excess.Field, excess.Rule)
-	}
-	return fmt.Errorf("%s: %s %s, and shortening its variables is not enough", f.path, excess.Field, excess.Rule)
-}
-
-const maxCacheBytes = 4 << 20
-
-// cacheKey has the variables' values, not only their names, because a value can select a branch that needs another
-// variable. It has the user and the zone only if the template read them.
-type cacheKey struct {
-	file               *file
-	locale, data, kept string
-	minute             int64
-	item, sensitive    bool
-	usedUser, usedZone bool
-	user               user
-	zone               string
-}
-
-func (k cacheKey) and(usedUser bool, u user, usedZone bool, zone string) cacheKey {
-	if usedUser {
-		k.usedUser, k.user = true, u
-	}
-	if usedZone {
-		k.usedZone, k.zone = true, zone
-	}
-	return k
-}
-
-// cache holds the results of check, which must not be modified.
-type cache struct {
-	mu      sync.Mutex
-	entries map[cacheKey]checked
-	bytes   int
-}
-
-func (c *cache) get(key cacheKey, u user, zone string) (checked, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, usedUser := range []bool{false, true} {
-		for _, usedZone := range []bool{false, true} {
-			if result, ok := c.entries[key.and(usedUser, u, usedZone, zone)]; ok {
-				return result, true
-			}
-		}
-	}
-	return checked{}, false
-}
-
-// put empties a full cache. It keeps the newest entry at any size, because the next job probably needs it.
-func (c *cache) put(key cacheKey, result checked) {
-	weight := 512 + len(key.data) + len(key.kept) + len(key.user.ID) + len(key.user.Name)
-	for _, value := range result.rendered {
-		weight += len(value)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.bytes += weight; c.entries == nil || c.bytes > maxCacheBytes {
-		c.entries, c.bytes = map[cacheKey]checked{}, weight
-	}
-	c.entries[key] = result
-}

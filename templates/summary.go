@@ -7,8 +7,30 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/notifyq/notifyq"
+	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
+
+// translate returns the worker's default summary in the default language. It keeps what an earlier hook has changed.
+func (l *library) translate(d *notifyq.Delivery) json.RawMessage {
+	payloads := make([]json.RawMessage, len(d.Items))
+	for i, item := range d.Items {
+		payloads[i] = item.Payload
+	}
+	translations := summaries.Translations(string(d.Channel), payloads, l.catalogue.In(l.locale))
+	m, changed := membersOf(d.Payload), false
+	for _, name := range []string{"subject", "title", "text"} {
+		if own := cmp.Or(translations[text(m[name])], text(m[name])); own != text(m[name]) {
+			m[name], _ = marshal(own) // unlike quote, it keeps the unsubscribe placeholder
+			changed = true
+		}
+	}
+	if !changed {
+		return d.Payload
+	}
+	return m.encode()
+}
 
 // A summary is the built-in digest of a channel other than email: a title, and a line for each item.
 type summary struct {

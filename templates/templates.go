@@ -236,7 +236,9 @@ func (s *Set) prepare(d *notifyq.Delivery) ([]note, error) {
 	j := &job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
 	var rendered members
 	if digest {
-		rendered, err = j.digest(d.DigestKey, d.Items)
+		if rendered, err = j.digest(d.DigestKey, d.Items); rendered == nil && err == nil {
+			d.Payload = l.translate(d)
+		}
 	} else {
 		rendered, err = j.single(d.Payload, d.FirstAttemptAt)
 	}

@@ -410,3 +410,38 @@ func FuzzPayload(f *testing.F) {
 		require.Equal(t, json.Valid(p), json.Valid(rendered))
 	})
 }
+
+func TestTheNearestLanguageIsChosen(t *testing.T) {
+	t.Parallel()
+	var sources []string
+	for _, ending := range []string{"", ".zh-CN", ".zh-TW", ".pt-BR", ".en-GB", ".de"} {
+		sources = append(sources, "t/sms"+ending+".tmpl", "sms"+ending)
+	}
+	for _, c := range [][3]string{
+		{"", "zh_Hans_CN", "sms.zh-CN"},
+		{"", "zh-HK", "sms.zh-TW"},
+		{"", "pt", "sms.pt-BR"},
+		{"", "en-US", "sms"},
+		{"", "en-gb", "sms.en-GB"},
+		{"", "uk", "sms"},
+		{"", "", "sms"},
+		{"de-CH", "uk", "sms.de"},
+		{"de-CH", "de-CH", "sms.de"},
+		{"de", "en-US", "sms.en-GB"},
+		{"pt-PT", "", "sms"},
+		{"pt-PT", "pt-PT", "sms"},
+	} {
+		set, err := templates.New(templates.Config{Locale: c[0], FS: files(sources...), Logger: slog.New(slog.DiscardHandler)})
+		require.NoError(t, err)
+		require.Equal(t, c[2], deliver(t, set, &notifyq.Delivery{Channel: "SMS", Payload: payload("t", c[1], "{}")}).Text, c)
+	}
+}
+
+func TestFormatsFollowTheFileAndNotTheReader(t *testing.T) {
+	t.Parallel()
+	const source = `{{money "EUR" .Data.v}}, {{.Date "January" "2030-03-01"}}`
+	set := load(t, "t/push.tmpl", source, "t/push.de.tmpl", source, "t/sms.de.tmpl", source)
+	for _, c := range [][3]string{{"PUSH", "de-CH", "1.234.567,50\u00a0€, März"}, {"PUSH", "fr", "€1,234,567.50, March"}, {"SMS", "de", "1.234.567,50 €, März"}} {
+		require.Equal(t, c[2], deliver(t, set, &notifyq.Delivery{Channel: notifyq.Channel(c[0]), Payload: payload("t", c[1], `{"v":123456750}`)}).Text)
+	}
+}

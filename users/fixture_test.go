@@ -65,7 +65,7 @@ func newAppOn(t *testing.T, db *dbtest.DB, pool *pgxpool.Pool, via ...users.Via)
 		"news/email.tmpl":    {Data: []byte(`{{define "subject"}}For {{.User.Name}}{{end}}{{define "text"}}` + text + `{{end}}`)},
 		"news/email.de.tmpl": {Data: []byte(`{{define "subject"}}Hallo {{.User.Name}}{{end}}{{define "text"}}` + text + `{{end}}`)},
 		"news/push.tmpl":     {Data: []byte(title + `{{define "body"}}` + text + `{{end}}`)},
-		"news/inbox.tmpl":    {Data: []byte(title + `{{define "body"}}{{truncate 100 .Data.text}}{{end}}`)},
+		"news/inbox.tmpl":    {Data: []byte(title + `{{define "body"}}{{.Data.text}}{{end}}`)},
 		"news/sms.tmpl":      {Data: []byte(text)},
 	}})
 	require.NoError(t, err)

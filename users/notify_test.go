@@ -245,3 +245,30 @@ func TestAnInboxItemCannotShowStoredContent(t *testing.T) {
 	n.Data = json.RawMessage(`{"text":"short","article":{"$contentRef":"` + id + `"}}`)
 	require.Len(t, a.notify(n).Jobs, 1)
 }
+
+func TestALongTextReachesEveryChannel(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms}, users.Via{Channel: push}, users.Via{Channel: users.Inbox})
+	a.put(person("ann", "ann@example.com"), person("ben", "+12025550123"), person("li"))
+	a.addDevice("li", "token")
+	long, n := strings.Repeat("好", 6000), news("a", "ann", "ben", "li")
+	n.Data = []byte(`{"text":"` + long + `"}`)
+	result := a.notify(n)
+	require.Empty(t, result.Unreached)
+	calls := a.run(0)
+	require.Len(t, calls, 3)
+	require.Equal(t, []string{"+12025550123 [" + strings.Repeat("好", 1595) + "...]", "ann@example.com [" + long + "]"}, calls[:2])
+	require.Regexp(t, `^token \[好{1000}好+…\]$`, calls[2])
+	for _, id := range result.Jobs {
+		job := a.job(id)
+		require.Equal(t, job.Channel != email, strings.HasPrefix(job.Warning, "the message was shortened"), job.Warning)
+	}
+	page, err := a.Inbox(t.Context(), "ann", users.InboxParams{})
+	require.NoError(t, err)
+	require.Regexp(t, `^好+…$`, page.Items[0].Body)
+	require.Greater(t, len(page.Items[0].Body), 16_000)
+
+	n.Key, n.Sensitive = "b", true
+	_, err = a.Notify(t.Context(), n)
+	require.ErrorContains(t, err, "a sensitive message is never shortened")
+}

@@ -181,13 +181,15 @@ func (p *payloads) item(u *User) ([]byte, error) {
 	if json.Unmarshal(item, &parts) != nil || parts.Title+parts.Body == "" {
 		return nil, invalid(field, "must give the inbox item a title or a body, as strings")
 	}
+	item, _ = json.Marshal(parts) // strings cannot fail
+	broken := size.Check(size.Inbox, item)
 	switch link, err := url.Parse(parts.URL); {
-	case len(item) > size.InboxBytes:
-		return nil, invalid(field, fmt.Sprintf("must keep the inbox item within %d bytes", size.InboxBytes))
+	case len(broken) > 0:
+		return nil, invalid(field, broken[0].Rule)
 	case err != nil || link.Scheme == "javascript" || link.Scheme == "vbscript" || link.Scheme == "data":
 		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
 	}
-	return json.Marshal(parts)
+	return item, nil
 }
 
 func quote(text string) []byte {

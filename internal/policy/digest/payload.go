@@ -113,18 +113,52 @@ func Rewrite(channel, key string, items []Item) ([]byte, error) {
 	return render(store.DigestBucket{Channel: channel, Key: key}, stored)
 }
 
-// render returns a digest's payload: a plain summary and the items, which are sorted oldest first.
-func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
-	title, limit := fmt.Sprintf("%d new notifications", len(items)), shortLimits
-	if len(items) == 1 {
-		title = "1 new notification"
+// Words are a summary's own words. The keys are those of package locale's catalogue, which a program without templates need not link.
+type Words interface {
+	Count(key string, n int) string
+	Text(key string, pairs ...string) string
+}
+
+// english has the words with which a summary is stored.
+type english struct{}
+
+func (english) Count(key string, n int) string {
+	switch {
+	case key == "digest.more":
+		return fmt.Sprintf("and %d more", n)
+	case n == 1:
+		return "1 new notification"
 	}
-	if b.Channel == "EMAIL" {
+	return fmt.Sprintf("%d new notifications", n)
+}
+
+func (english) Text(_ string, pairs ...string) string { return "Unsubscribe: " + pairs[1] }
+
+// Translations maps the texts of a stored summary to the same texts in other words.
+func Translations(channel string, payloads []json.RawMessage, words Words) map[string]string {
+	title, text := texts(channel, payloads, english{})
+	ownTitle, ownText := texts(channel, payloads, words)
+	return map[string]string{title: ownTitle, text: ownText}
+}
+
+func texts(channel string, payloads []json.RawMessage, words Words) (title, text string) {
+	title, limit := words.Count("digest.title", len(payloads)), shortLimits
+	if channel == "EMAIL" {
 		limit = emailLimits
 	}
+	return title, cmp.Or(summary(payloads, limit, words), title)
+}
+
+// render returns a digest's payload: a plain summary and the items, which are sorted oldest first.
+func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
+	payloads := make([]json.RawMessage, len(items))
+	for i := range items {
+		payloads[i] = items[i].Payload
+	}
+	title, text := texts(b.Channel, payloads, english{})
 	newest := membersOf(items[len(items)-1].Payload)
 	p := payload{
-		Subject: title, Title: title, Text: cmp.Or(summary(items, limit), title),
+		Subject: title, Title: title, Text: text,
 		From: newest["from"], ReplyTo: newest["replyTo"], Headers: newest["headers"], Subscription: newest["subscription"],
 	}
 	if p.ReplyTo == nil {
@@ -153,23 +187,23 @@ const unsubscribeLink = "{{unsubscribe_url}}"
 
 // summary lists the items. If their texts have unsubscribe links, it has exactly one: a cut must not lose or break the
 // link, and many links would exceed the size of a short message.
-func summary(items []store.DigestItem, limit limits) string {
+func summary(items []json.RawMessage, limit limits, words Words) string {
 	texts, links := make([]string, len(items)), 0
 	for i := range items {
-		texts[i] = string(optout.Fill([]byte(membersOf(items[i].Payload).summary()), unsubscribeLink))
+		texts[i] = string(optout.Fill([]byte(membersOf(items[i]).summary()), unsubscribeLink))
 		links += strings.Count(texts[i], unsubscribeLink)
 	}
-	if text := list(texts, limit); links == 0 || (links == 1 && strings.Contains(text, unsubscribeLink)) {
+	if text := list(texts, limit, words); links == 0 || (links == 1 && strings.Contains(text, unsubscribeLink)) {
 		return text
 	}
 	for i := range texts {
 		texts[i] = strings.TrimSpace(strings.ReplaceAll(texts[i], unsubscribeLink, ""))
 	}
-	return strings.TrimSpace(list(texts, limit) + "\nUnsubscribe: " + unsubscribeLink)
+	return strings.TrimSpace(list(texts, limit, words) + "\n" + words.Text("digest.unsubscribe", "link", unsubscribeLink))
 }
 
 // list returns one line for each text that is not empty and fits, followed by the number of other texts.
-func list(texts []string, limit limits) string {
+func list(texts []string, limit limits, words Words) string {
 	var lines []string
 	used := 0
 	for _, line := range texts {
@@ -187,7 +221,7 @@ func list(texts []string, limit limits) string {
 		lines = append(lines, line)
 	}
 	if more := len(texts) - len(lines); more > 0 && len(lines) > 0 {
-		lines = append(lines, fmt.Sprintf("and %d more", more))
+		lines = append(lines, words.Count("digest.more", more))
 	}
 	return strings.Join(lines, "\n")
 }

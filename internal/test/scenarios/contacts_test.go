@@ -3,8 +3,10 @@ package scenarios
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
 func (l *ledger) callsToUsers() []*call {
@@ -67,8 +69,18 @@ func templatesAreRendered(l *ledger, fail failFunc) {
 		if bytes.Contains(c.Payload, []byte("$notifyqTemplate")) || bytes.Contains(c.Payload, []byte("{{")) {
 			fail("%v has the payload %s", c, c.Payload)
 		}
+		if broken := size.Check(size.Format(strings.ToLower(string(c.Channel))), c.Payload); len(broken) > 0 {
+			fail("%v: %s %s", c, broken[0].Field, broken[0].Rule)
+		}
+		// Erasure removes a job's warning, and a report can settle a job whose call was not acknowledged.
+		recorded := c == c.job.lastCall() && c.acknowledged() && c.job.Status == notifyq.StatusSent && c.job.ProviderID != ""
+		if warned := strings.Contains(c.job.Warning, "was shortened"); recorded && warned != c.shortened() {
+			fail("%v has the warning %q", c, c.job.Warning)
+		}
 	}
 }
+
+func (c *call) shortened() bool { return bytes.Contains(c.Payload, []byte(padding+padding)) }
 
 // unreachable reports whether the ledger explains the job's code. Erasure removes the code.
 func (l *ledger) unreachable(j *job) bool {

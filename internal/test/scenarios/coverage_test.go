@@ -37,6 +37,7 @@ var situations = map[string]func(*job) bool{
 	"a notice is replaced":        func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonReplaced },
 	"a read item cancels a job":   func(j *job) bool { return j.Reason == "read" },
 	"a digest omits a read item":  func(j *job) bool { return j.called(func(c *call) bool { return len(c.messages) < len(j.requests) }) },
+	"a message is shortened":      func(j *job) bool { return j.called((*call).shortened) },
 	"a template has no user":      func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
 
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,

@@ -22,22 +22,33 @@ import (
 	"github.com/notifyq/notifyq/users"
 )
 
-const subject = "News"
+const subject, padding = "News", "~"
 
-// newTemplates returns the template "notice", which lists the key and user of each item, as in "r1.una r2.una".
+// newTemplates returns the template "notice", which lists the key and user of each item, as in "r1.una r2.una". A long SMS
+// or push starts with padding that must be shortened.
 func newTemplates() (*templates.Set, error) {
-	const text = `{{define "text"}}{{range .Items}}{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{end}}{{end}}`
-	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{
+	const text = `{{range .Items}}{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{end}}`
+	const padded = `{{if .Data.long}}{{padding}} {{end}}` + text
+	funcs := map[string]any{"padding": func() string { return strings.Repeat(padding, 5000) }}
+	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), Funcs: funcs, FS: fstest.MapFS{
 		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}` + subject + `{{end}}` + text)},
-		"notice/sms.tmpl":   {Data: []byte(text)},
-		"notice/push.tmpl":  {Data: []byte(text)},
+		"notice/sms.tmpl":   {Data: []byte(padded)},
+		"notice/push.tmpl":  {Data: []byte(padded)},
 		"notice/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.key}}{{end}}`)},
 	}})
 }
 
-// templated returns a payload that renders to m.
-func (m message) templated() json.RawMessage {
-	m.Template, m.Key = fmt.Appendf(nil, `{"name":"notice","data":{"key":%q}}`, m.Key), ""
+// variables makes every other request too long. A sensitive one would be refused.
+func variables(s step) json.RawMessage {
+	if key := s.text("key"); key[len(key)-1]%2 == 1 && !s.has("sensitive") {
+		return fmt.Appendf(nil, `{"key":%q,"long":true}`, key)
+	}
+	return fmt.Appendf(nil, `{"key":%q}`, s.text("key"))
+}
+
+// templated returns a payload that renders to m, which carries the request s.
+func (m message) templated(s step) json.RawMessage {
+	m.Template, m.Key = fmt.Appendf(nil, `{"name":"notice","data":%s}`, variables(s)), ""
 	return m.encode()
 }
 
@@ -48,7 +59,7 @@ func (r *runner) notice(s step, category step) users.Notice {
 		return n
 	}
 	n := users.Notice{
-		Key: key, Category: s.text("category"), To: strings.Split(s.text("users"), ","), Template: "notice", Data: fmt.Appendf(nil, `{"key":%q}`, key),
+		Key: key, Category: s.text("category"), To: strings.Split(s.text("users"), ","), Template: "notice", Data: variables(s),
 		Group: s.text("group"), Replace: s.has("replace") && s.has("group"), Sensitive: s.has("sensitive"), Priority: priorities[s.text("priority")],
 		Extra: map[notifyq.Channel]json.RawMessage{},
 	}

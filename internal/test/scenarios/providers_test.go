@@ -90,7 +90,7 @@ func (m message) encode() json.RawMessage {
 func decode(payload json.RawMessage) (whole message, carried []message) {
 	if err := json.Unmarshal(payload, &whole); err != nil || whole.Digest == nil || len(whole.Digest.Items) == 0 {
 		// A rendered digest lists its items. A combined mail also has their subjects, and rules between them.
-		for key := range strings.FieldsSeq(strings.NewReplacer(subject, "", "---", "").Replace(whole.Key)) {
+		for key := range strings.FieldsSeq(strings.NewReplacer(subject, "", "---", "", padding, "", "...", "", "…", "").Replace(whole.Key)) {
 			m := whole
 			m.Key = key
 			carried = append(carried, m)

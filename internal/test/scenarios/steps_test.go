@@ -3,6 +3,7 @@ package scenarios
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -85,7 +86,7 @@ func notification(s step) notifyq.Notification {
 	}
 	encode := message.encode
 	if s.has("template") {
-		encode = message.templated
+		encode = func(m message) json.RawMessage { return m.templated(s) }
 	}
 	n := notifyq.Notification{
 		IdempotencyKey: key, Recipient: address(person, channel), Channel: notifyq.Channel(channel), Payload: encode(m),

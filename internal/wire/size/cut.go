@@ -47,11 +47,16 @@ var (
 	}
 )
 
-// links returns the start and end of the first n links in s, or of all if n is negative.
-func links(s string, n int) [][]int {
-	all := linkEnd().FindAllStringIndex(s, n)
-	for _, at := range all {
-		at[0] -= len(linkStart().FindString(s[max(at[0]-100, 0):at[0]]))
+// links returns the start and end of each link in s.
+func links(s string) (all [][]int) {
+	offset := 0
+	for word := range strings.SplitSeq(s, " ") {
+		if strings.ContainsAny(word, ":@/") || strings.Contains(strings.ToLower(word), "www") { // the patterns are slow
+			for _, at := range linkEnd().FindAllStringIndex(word, -1) {
+				all = append(all, []int{offset + at[0] - len(linkStart().FindString(word[max(at[0]-100, 0):at[0]])), offset + at[1]})
+			}
+		}
+		offset += len(word) + 1
 	}
 	return all
 }
@@ -59,7 +64,7 @@ func links(s string, n int) [][]int {
 // IsLink reports whether s, without surrounding space, is one link and nothing else.
 func IsLink(s string) bool {
 	s = strings.TrimSpace(s)
-	return !strings.ContainsAny(s, " \n") && slices.EqualFunc(links(s, 1), [][]int{{0, len(s)}}, slices.Equal)
+	return !strings.ContainsAny(s, " \n") && strings.ContainsAny(s[:min(len(s), 256)], ":@.") && slices.EqualFunc(links(s), [][]int{{0, len(s)}}, slices.Equal)
 }
 
 // Cut returns s if it has at most n runes. Otherwise it returns a prefix followed by ellipsis, with at most n runes in all, or
@@ -78,7 +83,7 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 		return s
 	}
 	var open []string // what closes the open tags or spans, innermost first
-	kept, keptClosers, closers, ahead := "", "", "", links(head, -1)
+	kept, keptClosers, closers, ahead := "", "", "", links(head)
 	for i, room := 0, n-utf8.RuneCountInString(ellipsis); room > 0; {
 		depth := len(open)
 		token := nextToken(head[i:], s[i:], m, &open)
@@ -141,6 +146,11 @@ const (
 
 // firstCharacter returns the first grapheme cluster (Unicode Standard Annex 29). In some rare sequences it returns several.
 func firstCharacter(s string) string {
+	if first, n := utf8.DecodeRuneInString(s); standsAlone(first) {
+		if next, _ := utf8.DecodeRuneInString(s[n:]); standsAlone(next) {
+			return s[:n]
+		}
+	}
 	var previous rune
 	var afterVirama, halfFlag bool
 	for i, r := range s {
@@ -157,8 +167,13 @@ func firstCharacter(s string) string {
 	return s
 }
 
+// standsAlone reports whether r is among the most frequent characters, which join no other: Latin, Cyrillic and Chinese.
+func standsAlone(r rune) bool {
+	return ' ' <= r && r < 0x300 || 0x400 <= r && r < 0x480 || 0x4e00 <= r && r < 0xa000
+}
+
 // extends reports whether r belongs to the character before it. The ranges are skin tones, and Hangul's vowels and final consonants.
 func extends(r rune) bool {
-	return r >= 0x300 && (unicode.In(r, unicode.M, unicode.Other_Grapheme_Extend) || strings.ContainsRune("\u200d\u0e33\u0eb3", r) ||
+	return !standsAlone(r) && (unicode.In(r, unicode.M, unicode.Other_Grapheme_Extend) || strings.ContainsRune("\u200d\u0e33\u0eb3", r) ||
 		0x1f3fb <= r && r <= 0x1f3ff || 0x1160 <= r && r <= 0x11ff || 0xd7b0 <= r && r <= 0xd7fb)
 }

@@ -224,7 +224,8 @@ func (e *excesses) telegram(field, text, mode string) {
 	if len(text) > telegramBytes {
 		e.add(field, "must be at most %d bytes with its markup", telegramBytes, text)
 	} else if len(text) > TelegramCharacters {
-		e.text(field, text, utf8.RuneCountInString(TelegramText(text, mode, false)), TelegramCharacters)
+		// Sources differ on whether an emoji counts as two characters, and a message that is too long fails for good.
+		e.text(field, text, len(utf16.Encode([]rune(TelegramText(text, mode, false)))), TelegramCharacters)
 	}
 }
 

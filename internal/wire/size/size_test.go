@@ -43,7 +43,7 @@ func TestCheckAtEachLimit(t *testing.T) {
 		{size.Slack, blocks(`{"accessory":{"type":"button","text":` + text + `}}`), "a", 75, "slack.blocks[0].accessory.text.text"},
 		{size.Slack, blocks(`{"accessory":{"type":"button","confirm":{"deny":` + text + `}}}`), "a", 30, "slack.blocks[0].accessory.confirm.deny.text"},
 		{size.Slack, `{"slack":{"attachments":[{"blocks":[{"type":"header","text":` + text + `}]}]}}`, "a", 150, "slack.attachments[0].blocks[0].text.text"},
-		{size.Telegram, `{"text":"@"}`, "😀", 4096, "text"},
+		{size.Telegram, `{"text":"@"}`, "😀", 2048, "text"},
 		{size.Telegram, `{"text":"@"}`, "<br>", 1024, "text"},
 		{size.Telegram, `{"text":"a","telegram":{"text":"@"}}`, "a", 4096, "telegram.text"},
 		{size.Telegram, mode("HTML", "<b>@</b>"), "&amp;", 4096, "text"},
