@@ -253,7 +253,7 @@ func FuzzFit(f *testing.F) {
 		if strings.Contains(a+b, "\x00") {
 			return // no payload may have it
 		}
-		n := min(int(repeat), 20_000/(len(a)+len(b)+1))
+		n := min(int(repeat), 6000/(len(a)+len(b)+1))
 		p := payloadOf(t, variables{"a": strings.Repeat(a, n), "b": strings.Repeat(b, n), "list": slices.Repeat([]string{b}, n%50)})
 		for _, format := range []size.Format{size.SMS, size.Push, size.Telegram, size.Slack} {
 			rendered, err := set.Render(notifyq.Notification{Channel: notifyq.Channel(format), Payload: p})

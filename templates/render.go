@@ -295,4 +295,3 @@ func describe(f *file, err error) error {
 	}
 	return fmt.Errorf("%s failed with this job's variables", at)
 }
-

@@ -17,8 +17,8 @@ import (
 // checked is the result of rendering a job at scheduling, without its kept members.
 type checked struct {
 	rendered  members
-	needsLink bool // the job or its digest prints the unsubscribe link unconditionally
-	lengths map[int]int // of its variables, if it was shortened
+	needsLink bool        // the job or its digest prints the unsubscribe link unconditionally
+	lengths   map[int]int // of its variables, if it was shortened
 }
 
 // check renders a job at scheduling. It also tries what only the worker will know: a link, and other items.

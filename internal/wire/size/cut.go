@@ -63,8 +63,9 @@ func links(s string) (all [][]int) {
 
 // IsLink reports whether s, without surrounding space, is one link and nothing else.
 func IsLink(s string) bool {
+	const maxLinkBytes = 4096 // it bounds the time that the patterns take
 	s = strings.TrimSpace(s)
-	return !strings.ContainsAny(s, " \n") && strings.ContainsAny(s[:min(len(s), 256)], ":@.") && slices.EqualFunc(links(s), [][]int{{0, len(s)}}, slices.Equal)
+	return len(s) <= maxLinkBytes && !strings.ContainsAny(s, " \n") && slices.EqualFunc(links(s), [][]int{{0, len(s)}}, slices.Equal)
 }
 
 // Cut returns s if it has at most n runes. Otherwise it returns a prefix followed by ellipsis, with at most n runes in all, or
