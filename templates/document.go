@@ -60,7 +60,8 @@ func isNested(page string) bool {
 	left := 0 // of the bytes before the last tag of the frame
 	for at := strings.LastIndexByte(page, '<'); at > 0 && left == 0; at = strings.LastIndexByte(page[:at], '<') {
 		for _, name := range frame {
-			if rest := page[at+1:]; len(rest) > len(name) && rest[0]|0x20 == name[0] && strings.EqualFold(rest[:len(name)], name) {
+			rest, n := page[at+1:], len(name)
+			if len(rest) > n && rest[0]|0x20 == name[0] && strings.EqualFold(rest[:n], name) && rest[n]|0x20 != 'e' { // not "header"
 				left = at
 			}
 		}
@@ -99,7 +100,7 @@ type document struct {
 	root                     []html.Attribute // of the element html
 	language                 string           // the attributes lang and dir of the latest document
 	head, body               []string
-	seen                     map[string]bool // the keys of the head's entries
+	seen                     map[string]bool // the keys of what a document has only once
 
 	inHead bool
 	// entry is an unfinished element of a head, or a conditional comment with the elements that it reveals.
@@ -152,15 +153,17 @@ func (d *document) open(t token) {
 		d.doctype = cmp.Or(d.doctype, t.raw)
 	case t.Data == "html":
 		d.language = ""
-		for _, a := range t.Attr {
-			if a.Key == "lang" || a.Key == "dir" {
-				d.language += " " + a.Key + `="` + html.EscapeString(a.Val) + `"`
-			}
-			if !d.seen[" "+a.Key] && (!d.seen[" "] || strings.HasPrefix(a.Key, "xmlns")) {
-				d.root, d.seen[" "+a.Key] = append(d.root, a), true
+		for _, name := range []string{"lang", "dir"} {
+			if value := t.attr(name); value != "" {
+				d.language += " " + name + `="` + html.EscapeString(value) + `"`
 			}
 		}
-		d.seen[" "] = true
+		for _, a := range t.Attr {
+			if key := "html " + a.Key; !d.seen[key] && (!d.seen["html"] || strings.HasPrefix(a.Key, "xmlns")) {
+				d.root, d.seen[key] = append(d.root, a), true
+			}
+		}
+		d.seen["html"] = true
 	case t.Data == "body":
 		if !d.hasContent {
 			d.outer, d.outerAt = t.raw, len(d.body)

@@ -78,6 +78,8 @@ func TestTextOf(t *testing.T) {
 	t.Parallel()
 	for page, want := range map[string]string{
 		wholeMail: "{{.Data.a}}",
+		"<table><tr><td><p>Sum</p></td><td><p>4</p></td><td></td></tr><tr><td><p>a<p>b</td><td><p>c</table>": "Sum 4\n\na\n\nb\n\nc",
+		"<a href=/a>A</a><a href=/b>B</a>.":                                                                                         "A (/a) B (/b).",
 		"<h1>Hi\n  <b>A</b>nn</h1><p>a&amp;b<br>c<p>d":                                                                              "Hi Ann\n\na&b\nc\n\nd",
 		`<a href="https://a.example/?a&amp;b"> Open </a>. <a href="x:1">x:1</a> <a href="#top">Top</a>`:                             "Open (https://a.example/?a&b) . x:1 Top",
 		`<a href=TOKEN><img alt=Logo></a><a href=/b><img></a><a href="">c</a>`:                                                      "Logo (TOKEN) /b c",

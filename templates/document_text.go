@@ -11,6 +11,9 @@ import (
 	"golang.org/x/net/html"
 )
 
+// maxRowBytes tells a row of data, which stays on one line, from the columns of a layout.
+const maxRowBytes = 100
+
 var (
 	voidElements   = strings.Fields("area base br col embed hr img input link meta source track wbr")
 	unseenElements = strings.Fields("title style script noscript template xml iframe noembed noframes")
@@ -34,6 +37,7 @@ type textWriter struct {
 	text   strings.Builder
 	space  bool // is due before the next word
 	breaks int  // are due before the next word
+	inRow  bool // the next word continues a table row's line, although its cell may start with a paragraph
 	bullet string
 	open   []element
 	depths map[string]int  // of open elements, by name
@@ -86,15 +90,16 @@ func (w *textWriter) start(t token) {
 	if t.Data == "a" || w.parent().name == t.Data && slices.Contains([]string{"li", "td", "th", "tr"}, t.Data) {
 		w.end(t.Data)
 	}
-	parent, style := w.parent(), t.attr("style")
-	e := element{name: t.Data, start: w.text.Len(), pre: parent.pre || t.Data == "pre" || keepsLines.MatchString(style)}
-	e.hidden = parent.hidden || slices.Contains(unseenElements, t.Data) || hiddenStyle.MatchString(style) ||
-		slices.ContainsFunc(t.Attr, func(a html.Attribute) bool { return a.Key == "hidden" }) ||
-		slices.ContainsFunc(strings.Fields(t.attr("class")), func(c string) bool { return w.hides["."+c] || len(t.Data) < 16 && w.hides[t.Data+"."+c] })
+	parent := w.parent()
+	e := element{name: t.Data, start: w.text.Len(), pre: parent.pre || t.Data == "pre" || keepsLines.MatchString(t.attr("style"))}
+	e.hidden = parent.hidden || w.isHidden(t)
 	switch href := strings.TrimSpace(t.attr("href")); {
 	case e.hidden:
 	case t.Data == "a" && !strings.HasPrefix(href, "#"):
-		e.href = href
+		e.href, w.space = href, w.space || strings.HasSuffix(w.text.String(), ")")
+	case t.Data == "td" || t.Data == "th":
+		row := w.text.String()[parent.start:]
+		w.inRow = w.inRow || row != "" && len(row) <= maxRowBytes && !strings.Contains(strings.TrimSpace(row), "\n")
 	case t.Data == "br":
 		w.breaks++
 	case t.Data == "img":
@@ -114,6 +119,16 @@ func (w *textWriter) start(t token) {
 	}
 }
 
+func (w *textWriter) isHidden(t token) bool {
+	for class := range strings.FieldsSeq(t.attr("class")) {
+		if w.hides["."+class] || t.DataAtom != 0 && w.hides[t.Data+"."+class] {
+			return true
+		}
+	}
+	return slices.Contains(unseenElements, t.Data) || hiddenStyle.MatchString(t.attr("style")) ||
+		slices.ContainsFunc(t.Attr, func(a html.Attribute) bool { return a.Key == "hidden" })
+}
+
 // end ends the innermost element with that name, and those inside it.
 func (w *textWriter) end(name string) {
 	for depth := w.depths[name]; depth > 0 && w.depths[name] == depth; {
@@ -123,6 +138,8 @@ func (w *textWriter) end(name string) {
 		switch label := strings.TrimSpace(w.text.String()[e.start:]); {
 		case e.name == "li":
 			w.bullet = ""
+		case e.name == "tr":
+			w.inRow = w.inRow && w.text.Len() == e.start
 		case e.href == "" || label == e.href:
 		case label == "":
 			w.space = true
@@ -168,11 +185,11 @@ func (w *textWriter) word(s string) {
 	if strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "" {
 		return
 	}
-	if w.text.Len() > 0 && w.breaks > 0 {
+	if w.text.Len() > 0 && w.breaks > 0 && !w.inRow {
 		w.text.WriteString("\n\n"[:min(w.breaks, 2)])
 	} else if w.text.Len() > 0 && w.space {
 		w.text.WriteByte(' ')
 	}
 	w.text.WriteString(w.bullet + s)
-	w.space, w.breaks, w.bullet = false, 0, ""
+	w.space, w.inRow, w.breaks, w.bullet = false, false, 0, ""
 }
