@@ -222,10 +222,10 @@ func (c *checker) checkSMS(f *file, sms string) {
 	if letter < 0 && n > 1 {
 		severity = slog.LevelWarn
 	}
-	c.add(severity, f.path, fmt.Sprintf("is %d SMS %s in UCS-2, because GSM-7 lacks %#U", n, unit, others[max(letter, 0)]))
+	c.add(severity, f.path, fmt.Sprintf("is %d SMS %s in UCS-2, because GSM-7 lacks %c (%[3]U)", n, unit, others[max(letter, 0)]))
 }
 
-// readSample returns the variables in a sample. Its error starts with the file, unless that does not exist.
+// readSample returns the variables in a sample.
 func readSample(fsys fs.FS, name string) (members, error) {
 	source, err := fs.ReadFile(fsys, name)
 	if err != nil {
@@ -255,7 +255,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 	}
 	j := &job{library: l, channel: notifyq.Channel(strings.ToUpper(channel)), link: unsubscribe}
 	m := templated{name: path.Dir(f.path), locale: wanted, data: data.encode(), user: user{"ann", "Ann Example"}}
-	now := time.Now().Truncate(time.Hour) // the preview reloads when its content changes
+	now := time.Now().Truncate(time.Minute)
 	v := j.view(m, now)
 	if m.name == digestTemplate { // it shows other templates' messages, and a worker would skip it if it failed
 		item := j.view(m, now)

@@ -3,6 +3,7 @@ package templates_test
 import (
 	"bytes"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"strings"
 	"testing"
@@ -98,8 +99,8 @@ func TestCheckFindings(t *testing.T) {
 		},
 		"a scheme": {directory{"a/email.tmpl": htmlMail(`<a href="{{.Data.x}}">x</a>`)}, `{"x":"shop://orders/7"}`, []string{`^WARN a/email.tmpl.*scheme`}},
 		"segments": {directory{"a/sms.tmpl": strings.Repeat("x", 161)}, `{}`, []string{`^INFO a/sms.tmpl: is 2 SMS segments in GSM-7$`}},
-		"a quote":  {directory{"a/sms.tmpl": strings.Repeat("x", 70) + "’"}, `{}`, []string{`^WARN .*2 SMS segments in UCS-2, because GSM-7 lacks U\+2019 '’'$`}},
-		"Cyrillic": {directory{"a/sms.tmpl": "«" + strings.Repeat("я", 70)}, `{}`, []string{`^INFO .*2 SMS segments in UCS-2.*'я'$`}},
+		"a quote":  {directory{"a/sms.tmpl": strings.Repeat("x", 70) + "’"}, `{}`, []string{`^WARN .*2 SMS segments in UCS-2, because GSM-7 lacks ’ \(U\+2019\)$`}},
+		"Cyrillic": {directory{"a/sms.tmpl": "«" + strings.Repeat("я", 70)}, `{}`, []string{`^INFO .*2 SMS segments in UCS-2.*lacks я `}},
 		"no words": {
 			directory{"a/email.pl.tmpl": htmlMail("x"), "a/email.cs.tmpl": htmlMail("{{len .Items}}"), "a/email.de.tmpl": htmlMail("x")},
 			`{}`,
@@ -170,6 +171,21 @@ func TestUnusedFilesGetTheirRightName(t *testing.T) {
 
 	_, err := directory{"a/sms_de.tmpl": "Hallo"}.load(templates.Config{})
 	require.ErrorContains(t, err, "did you mean a/sms.de.tmpl?")
+}
+
+// Neither a file's name nor a sample may stop a directory from loading, or from being checked.
+func FuzzCheckNamesAndSamples(f *testing.F) {
+	f.Add("a/email_de.html", `{"x":[1]}`)
+	f.Add("de/-.messages.json", "\uFEFF{\n")
+	f.Fuzz(func(t *testing.T, name, sample string) {
+		if !fs.ValidPath(name) || strings.Count(name, "/") > 6 || strings.HasPrefix(name+"/", "a/sms.tmpl/") || name == "a" || name == "." ||
+			strings.HasSuffix(strings.ToLower(name), ".tmpl") {
+			t.Skip()
+		}
+		set, err := directory{name: "", "a/sms.tmpl": "{{.Data.x}}", "a/sample.json": sample}.load(templates.Config{})
+		require.NoError(t, err)
+		require.NotEmpty(t, set.Check()) // the segments, or a fault
+	})
 }
 
 func TestDeliberateFilesGetNoWarning(t *testing.T) {

@@ -34,6 +34,9 @@ type Inbox struct {
 	// Templates are previewed if their FS is set.
 	Templates templates.Config
 
+	checking sync.Mutex
+	checked  *directory
+
 	mu      sync.Mutex
 	entries []*entry // newest first
 	bytes   int

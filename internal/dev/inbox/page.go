@@ -54,7 +54,7 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case query.Has("template") && p.HasTemplates:
-		p.showPreview(in.Templates, query.Get("template"), query.Has("digest"))
+		p.showPreview(in.checkTemplates(), query.Get("template"), query.Has("digest"))
 		p.render(w, "previews")
 	case query.Has("list"):
 		p.render(w, "list")

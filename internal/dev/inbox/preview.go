@@ -23,16 +23,16 @@ type preview struct {
 	Renders  bool // the selected file is a template
 	Digest   bool
 	Error    string
-	Version  uint32 // changes with what the page shows
+	Version  uint32 // changes with the files
 }
 
 type findings []templates.Finding
 
-// Of returns the messages of one severity, without the file's name.
+// Of returns the messages of one severity.
 func (all findings) Of(severity string) (messages []string) {
 	for _, f := range all {
 		if f.Severity.String() == severity {
-			messages = append(messages, strings.TrimPrefix(f.Message, f.File+": "))
+			messages = append(messages, f.Message)
 		}
 	}
 	return messages
@@ -43,48 +43,75 @@ func (all findings) Unused() bool {
 	return slices.ContainsFunc(all, func(f templates.Finding) bool { return strings.HasPrefix(f.Message, f.File+": is unused") })
 }
 
-// showPreview renders one file. It reads the directory for each request, so it also shows why a file is broken.
-func (p *page) showPreview(cfg templates.Config, selected string, digest bool) {
-	v := &preview{Files: templateFiles(cfg.FS), Selected: selected, Digest: digest}
+// directory is the result of checking one version of the templates.
+type directory struct {
+	checksum uint32
+	files    map[string]findings
+	set      *templates.Set
+	err      error
+}
+
+// checkTemplates repeats the check only if a file has changed, because the page polls and a large directory takes seconds.
+func (in *Inbox) checkTemplates() *directory {
+	in.checking.Lock()
+	defer in.checking.Unlock()
+	d, cfg := &directory{files: map[string]findings{}}, in.Templates
+	d.scan(cfg.FS, ".")
+	if last := in.checked; last != nil && last.checksum == d.checksum {
+		return last
+	}
+	cfg.Logger, cfg.Reload = slog.New(slog.DiscardHandler), true // an empty directory is no error here
+	if d.set, d.err = templates.New(cfg); d.err == nil {
+		for _, f := range d.set.Check() {
+			d.files[f.File] = append(d.files[f.File], f)
+		}
+	}
+	in.checked = d
+	return d
+}
+
+// scan lists the templates, also if they do not load. Like loading, it follows symbolic links and skips hidden files.
+func (d *directory) scan(fsys fs.FS, dir string) {
+	const maxDepth = 8
+	entries, _ := fs.ReadDir(fsys, dir) // loading reports what cannot be read
+	for _, entry := range entries {
+		name, base := path.Join(dir, entry.Name()), strings.ToLower(entry.Name())
+		var source []byte
+		switch ext := path.Ext(base); {
+		case strings.HasPrefix(base, "."):
+			continue
+		case ext == ".tmpl" || ext == ".json":
+			if source, _ = fs.ReadFile(fsys, name); ext == ".tmpl" && !strings.HasPrefix(base, "layout.") {
+				d.files[name] = nil
+			}
+		case !entry.Type().IsRegular() && strings.Count(name, "/") < maxDepth:
+			d.scan(fsys, name)
+		}
+		d.checksum = crc32.Update(d.checksum, crc32.IEEETable, append(source, name...))
+	}
+}
+
+// showPreview renders one file, or shows why it is broken.
+func (p *page) showPreview(d *directory, selected string, digest bool) {
+	v := &preview{Files: d.files, Selected: selected, Digest: digest, Version: d.checksum}
 	if p.Preview = v; selected == "" && len(v.Files) > 0 {
 		v.Selected = slices.Min(slices.Collect(maps.Keys(v.Files)))
 	}
-	cfg.Logger, cfg.Reload = slog.New(slog.DiscardHandler), true // an empty directory is no error here
-	set, err := templates.New(cfg)
-	if err == nil {
-		for _, f := range set.Check() {
-			v.Files[f.File] = append(v.Files[f.File], f)
-		}
-	}
-	var channel string
-	var payload []byte
 	if _, listed := v.Files[v.Selected]; !listed {
 		p.Missing, v.Selected = selected != "", ""
-	} else if err == nil {
-		channel, payload, err = sample.Of(set)(v.Selected, digest)
+		return
 	}
-	v.Renders = channel != ""
-	if err == nil {
-		p.Content, p.Payload = parse(notifyq.Delivery{Channel: notifyq.Channel(channel), Payload: payload}), string(payload)
-		if p.Content == (content{}) { // chats and inbox items look like a push message
+	if d.err != nil {
+		v.Error = d.err.Error()
+		return
+	}
+	channel, payload, err := sample.Of(d.set)(v.Selected, digest)
+	if v.Renders = channel != ""; err == nil {
+		p.Content = parse(notifyq.Delivery{Channel: notifyq.Channel(channel), Payload: payload})
+		if p.Payload = truncate(string(payload), maxPayloadRunes); p.Content == (content{}) { // chats and inbox items look like a push message
 			p.Content.Push = ifValid(message.ParsePush(payload))
 		}
 	} else if !strings.Contains(fmt.Sprint(v.Files[v.Selected]), err.Error()) {
 		v.Error = err.Error()
 	}
-	v.Version = crc32.ChecksumIEEE(fmt.Append(nil, v.Files, v.Error, p.Payload))
-	p.Payload = truncate(p.Payload, maxPayloadRunes)
-}
-
-func templateFiles(dir fs.FS) map[string]findings {
-	files := map[string]findings{}
-	// Loading reports a directory that cannot be read.
-	_ = fs.WalkDir(dir, ".", func(name string, _ fs.DirEntry, _ error) error {
-		base := strings.ToLower(path.Base(name))
-		if path.Ext(base) == ".tmpl" && !strings.HasPrefix(base, "layout.") && !strings.Contains("/"+name, "/.") {
-			files[name] = nil
-		}
-		return nil
-	})
-	return files
 }

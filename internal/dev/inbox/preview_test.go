@@ -51,6 +51,11 @@ func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
 	}
 	require.Equal(t, 1, strings.Count(get("?template=b/sms.tmpl"), "is missing"))
 
+	checked := in.checkTemplates()
+	require.Same(t, checked, in.checkTemplates())
+	dir["b/sample.json"] = &fstest.MapFile{Data: []byte(`{"code":"4711"}`)}
+	require.Regexp(t, `(?s)1 SMS segment in GSM-7.*4711`, get("?template=b/sms.tmpl"))
+
 	in.Templates.Locale = "fr"
 	dir["b/sms.tmpl"].Data = []byte("In {{.Locale}}")
 	require.Contains(t, get("?template=b/sms.tmpl"), "In fr")
