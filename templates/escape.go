@@ -188,6 +188,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		o.literal([]byte(`"`))
 		defer o.literal([]byte(`"`))
 	}
+	o.dropScheme(s)
 	switch inURL, query := o.inURL(); {
 	case inURL && kind == kindText:
 		if s, err = o.encode(source, o.variable(fixedText, s, plain), query); err != nil {

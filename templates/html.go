@@ -90,7 +90,7 @@ var (
 	// fragile matches other markup that html/template would change. Clients react to empty CSS comments.
 	fragile     = regexp.MustCompile(`(?i)<!\[\s*(?:if|else|endif|cdata)|<\?[a-z]|/\*[\s\\]*(?:<!\[CDATA\[|\]\]>)?\s*\*/`)
 	angleAhead  = regexp.MustCompile(`^-?!?>`)
-	schemeAhead = regexp.MustCompile(`(?i)(?:^|[\s"'>(]|\s[\w:-]+=)https?://$`)
+	schemeAhead = regexp.MustCompile(`(?i)(?:^|[\s"'<>(]|\s[\w:-]+=)https?://$`)
 )
 
 // protector copies definitions, and adds signs to their text.

@@ -1,6 +1,7 @@
 package templates
 
 import (
+	"bytes"
 	"fmt"
 	"html"
 	htmltemplate "html/template"
@@ -62,6 +63,19 @@ func (s schemes) allow(url string) bool {
 func (s schemes) start(text string) bool {
 	scheme, rest, found := strings.Cut(text, ":")
 	return found && s.has(html.UnescapeString(scheme)) && !strings.HasPrefix(rest, " ") || strings.HasPrefix(text, noLink)
+}
+
+// dropScheme does for the other parts what signScheme does for HTML: a whole URL replaces the "https://" before it.
+func (o *output) dropScheme(value string) {
+	if !bytes.HasSuffix(o.text, []byte("://")) {
+		return
+	}
+	tail := o.text[max(len(o.text)-64, 0):]
+	start := len(o.text) - len(tail) + bytes.LastIndexAny(tail, "hH")
+	inList := len(o.listStarts) > 0 && o.listStarts[len(o.listStarts)-1] > start
+	if !inList && schemeAhead.Match(tail) && schemes(slices.Concat(usualSchemes, o.job.schemes)).start(value) {
+		o.text = o.text[:start]
+	}
 }
 
 // located is a string that knows the action that prints it.

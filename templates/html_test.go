@@ -172,6 +172,18 @@ func TestOtherValuesBecomeHarmlessWithAWarning(t *testing.T) {
 	assert.Contains(t, warnings, objectRule)
 }
 
+func TestWholeURLReplacesTheSchemeInText(t *testing.T) {
+	t.Parallel()
+	source := `{{define "text"}}http://{{.UnsubscribeURL}} https://{{.Data.a}} https://{{.Data.b}} /?u=https://{{.Data.b}} http://{{range 1}}a{{end}}{{end}}`
+	set, err := htmlSet("x§" + source)
+	require.NoError(t, err)
+	payload, err := Payload("t", "", map[string]string{"a": "shop://7", "b": "a.example"})
+	require.NoError(t, err)
+	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload, UnsubscribeURL: "https://example.com/u"}
+	require.NoError(t, set.Prepare(t.Context(), &d))
+	assert.Equal(t, "https://example.com/u shop://7 https://a.example /?u=https://a.example http://a", text(membersOf(d.Payload)["text"]))
+}
+
 func TestCheckSchemes(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, checkSchemes([]string{"shop", "com.example.App", "web+x-1"}))
