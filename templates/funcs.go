@@ -129,16 +129,6 @@ func decimal(places int, value any) (json.Number, error) {
 	return json.Number(n.FloatString(places)), nil
 }
 
-func plural(count any, one, other string) (string, error) {
-	switch {
-	case number(count) == nil:
-		return "", problem("needs a number")
-	case equal(count, 1):
-		return one, nil
-	}
-	return other, nil
-}
-
 // truncate also accepts a digest item's rendered text, whose markup it keeps intact.
 func (f *file) truncate(characters int, value any) (any, error) {
 	v := reflect.ValueOf(value)
