@@ -13,11 +13,17 @@ import (
 // subtags matches a language, a script, a region and the rest. x/text refuses tags that people use, such as en-acme.
 var subtags = regexp.MustCompile(`^([a-z]{2,3})(-[a-z]{4})?(-[a-z]{2}|-\d{3})?(-.*)?$`)
 
+// Windows writes zh-CHT, Android pt-rBR, and Java sr_RS_Latn.
+var (
+	olderChinese = strings.NewReplacer("zh-cht", "zh-hant", "zh-chs", "zh-hans", "zh-cmn", "zh")
+	regionFirst  = regexp.MustCompile(`^([a-z]{2,3})-r?([a-z]{2})(-hans|-hant|-latn|-cyrl)?$`)
+)
+
 func normalize(tag string) string { return strings.ReplaceAll(strings.ToLower(tag), "_", "-") }
 
 // Parse returns a tag's language, script and region. complete is false if the tag has other parts, as de-formal does.
 func Parse(tag string) (t language.Tag, complete bool) {
-	m := subtags.FindStringSubmatch(normalize(tag))
+	m := subtags.FindStringSubmatch(regionFirst.ReplaceAllString(olderChinese.Replace(normalize(tag)), "$1$3-$2"))
 	if m == nil {
 		return language.Und, false
 	}
