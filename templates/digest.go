@@ -144,6 +144,7 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		mail = mail && it.rendered["subject"] != nil
 		hasText, hasHTML, hasBodies, allPlain = hasText && text, hasHTML || html, hasBodies && (text || html), allPlain && it.file == nil
 	}
+	isolate(whole.items)
 	newest := items[len(items)-1]
 	limits := j.limitsOf(newest.file, newest.rendered)
 	mail = baseOf(string(j.channel)) == "email" || mail && !allPlain && limits == unlimited

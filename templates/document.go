@@ -2,9 +2,11 @@ package templates
 
 import (
 	"cmp"
+	htmltemplate "html/template"
 	"iter"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/net/html"
@@ -94,6 +96,8 @@ var (
 	revealedEnd   = regexp.MustCompile(`(?i)\[\s*endif\s*\]`)
 )
 
+const wrapper = `<table role="presentation" width="100%" border="0" cellpadding="0" cellspacing="0"`
+
 // document collects the pieces of a page with nested documents.
 type document struct {
 	prolog, doctype, bodyTag string
@@ -169,7 +173,7 @@ func (d *document) open(t token) {
 			d.outer, d.outerAt = t.raw, len(d.body)
 		}
 		// A cell has all of a body's attributes, such as bgcolor, and Outlook paints its background.
-		d.body = append(d.body, `<table role="presentation" width="100%" border="0" cellpadding="0" cellspacing="0"`+d.language+"><tr><td"+t.raw[len("<body"):])
+		d.body = append(d.body, wrapper+d.language+"><tr><td"+t.raw[len("<body"):])
 		d.closers, d.language, d.hasContent = append(d.closers, "</td></tr></table>"), "", true
 	}
 }
@@ -234,4 +238,61 @@ func (d *document) leaveHead() {
 	if d.inHead = false; d.entry != nil {
 		d.body = append(d.body, d.takeEntry())
 	}
+}
+
+const (
+	itemClass = "notifyq-"
+	cssString = `"[^"\n]*"|'[^'\n]*'`
+)
+
+var (
+	// styleSheet also matches in a conditional comment, which is one token.
+	styleSheet  = regexp.MustCompile(`(?is)(<style\b[^>]*>)(.*?)(</style)`)
+	cssComment  = regexp.MustCompile(`(?s)/\*.*?\*/|<!--|-->`)
+	cssPiece    = regexp.MustCompile(`(?:` + cssString + `|[^{};])*[{};]`)
+	cssSelector = regexp.MustCompile(`[^\s,](?:` + cssString + `|\([^)]*\)|[^,])*`)
+	cssRoot     = regexp.MustCompile(`(?i)^(?:html[\s>]+body|html|body|:root)($|[^\w-])`)
+	notSelector = regexp.MustCompile(`(?i)^\s*(?:@|(?:from|to|[\d.]+%)\s*[,{])`)
+)
+
+// isolate keeps the style sheets of a digest's item from applying to the others, unless all have the same.
+func isolate(items []*view) {
+	sheets := make([]string, len(items))
+	for i, v := range items {
+		sheets[i] = strings.Join(styleSheet.FindAllString(string(v.HTML), -1), "")
+	}
+	if !slices.ContainsFunc(sheets, func(s string) bool { return s != sheets[0] }) {
+		return
+	}
+	for i, v := range items {
+		if sheets[i] == "" {
+			continue
+		}
+		class := itemClass + strconv.Itoa(slices.Index(sheets, sheets[i])) // so that flatten keeps one of equal sheets
+		page := styleSheet.ReplaceAllStringFunc(string(v.HTML), func(element string) string {
+			found := styleSheet.FindStringSubmatch(element)
+			return found[1] + scope(found[2], "."+class) + found[3]
+		})
+		v.HTML = htmltemplate.HTML(wrapper + `><tr><td class="` + class + `">` + page + "</td></tr></table>")
+	}
+}
+
+// scope limits a style sheet to the element that prefix selects, which also gets the rules for the whole page.
+func scope(css, prefix string) string {
+	return cssPiece.ReplaceAllStringFunc(cssComment.ReplaceAllString(css, ""), func(piece string) string {
+		selectors, opens := strings.CutSuffix(piece, "{")
+		if !opens || notSelector.MatchString(piece) {
+			return piece
+		}
+		return cssSelector.ReplaceAllStringFunc(selectors, func(s string) string {
+			root := cssRoot.FindStringSubmatchIndex(s)
+			switch {
+			case root == nil:
+				return prefix + " " + s
+			case strings.ContainsAny(s[root[2]:root[3]], ".#["): // flatten gives a cell the body's attributes
+				return prefix + " td" + s[root[2]:]
+			}
+			return prefix + s[root[2]:]
+		}) + "{"
+	})
 }

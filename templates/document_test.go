@@ -1,6 +1,7 @@
 package templates
 
 import (
+	htmltemplate "html/template"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +41,36 @@ func TestDigestOfWholeMailsIsOneDocument(t *testing.T) {
 	require.NoError(t, set.Prepare(t.Context(), &d))
 	assert.Equal(t, "<!doctype html>\n"+`<html lang="ar" dir="rtl" xmlns:v="urn:v">`+"\n<head>\n<meta charset=\"utf-8\">\n<title>1</title>\n"+wholeHead+
 		"\n</head>\n<body>"+strings.Join(items, "<hr>")+"</body>\n</html>", text(membersOf(d.Payload)["html"]))
+}
+
+func TestStyleSheetsStayWithTheirItems(t *testing.T) {
+	t.Parallel()
+	set, err := htmlSet("")
+	require.NoError(t, err)
+	const dark = `<html><head><style>p{color:#fff}.pre{display:none}</style></head><body><i class=pre>hidden</i><p>dark</body></html>`
+	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: []byte(`{"digest":{}}`)}
+	for _, page := range []string{dark, `<p>plain</p>`, `<!--[if mso]><STYLE>p{top:0}</STYLE><![endif]--><p>part</p>`, dark} {
+		d.Items = append(d.Items, notifyq.DigestItem{Payload: members{"subject": quote("s"), "html": quote(page)}.encode()})
+	}
+	require.NoError(t, set.Prepare(t.Context(), &d))
+	page := text(membersOf(d.Payload)["html"])
+	assert.Contains(t, page, "<head>\n<style>.notifyq-0 p{color:#fff}.notifyq-0 .pre{display:none}</style>\n</head>")
+	assert.Equal(t, 2, strings.Count(page, `<td class="notifyq-0">`+wrapperStart+"><tr><td><i class=pre>"))
+	assert.Contains(t, page, `<h2>s</h2><p>plain</p><hr>`)
+	assert.Contains(t, page, `<td class="notifyq-2"><!--[if mso]><STYLE>.notifyq-2 p{top:0}</STYLE><![endif]--><p>part</p></td>`)
+	assert.NotContains(t, textOf(page), "hidden")
+}
+
+func TestScope(t *testing.T) {
+	t.Parallel()
+	for css, want := range map[string]string{
+		"html, BODY,:root{a:b} html > body p,\nbody.x *{a:b}":         ".s, .s,.s{a:b} .s p,\n.s td.x *{a:b}",
+		`@import url(a;b);@media (a),(b){a,.body{b:c}}body-text{a:b}`: `@import url(a;b);@media (a),(b){.s a,.s .body{b:c}}.s body-text{a:b}`,
+		`<!-- /* it's {a} */a[b="c,;{"],:is(a,b){content:"{"} -->`:    ` .s a[b="c,;{"],.s :is(a,b){content:"{"} `,
+		`@font-face{a:b}@keyframes k{from,50%{a:b}to{a:b}}`:           `@font-face{a:b}@keyframes k{from,50%{a:b}to{a:b}}`,
+	} {
+		assert.Equal(t, want, scope(css, ".s"))
+	}
 }
 
 func TestDocumentInALayout(t *testing.T) {
@@ -101,6 +132,7 @@ func FuzzDocuments(f *testing.F) {
 	f.Add(`<body><ol><li><a href=x>a</ol><head><!--[if !mso]><!--><body></html></body><body>`)
 	f.Fuzz(func(t *testing.T, page string) {
 		textOf(page)
+		isolate([]*view{{HTML: htmltemplate.HTML("<style>" + page + "</style>")}, {}})
 		if finished := finishHTML(page); finished != page {
 			require.False(t, isNested(finished), finished)
 		}

@@ -75,7 +75,10 @@ func (w *textWriter) readStyles(css string) {
 		depth += strings.Count(rule, "{")
 		if selectors, style, _ := strings.Cut(rule, "{"); depth == 1 && hiddenStyle.MatchString(style) {
 			for selector := range strings.SplitSeq(selectors[strings.LastIndexAny(selectors, "/;")+1:], ",") {
-				w.hides[strings.TrimSpace(selector)] = true
+				if selector = strings.TrimSpace(selector); strings.HasPrefix(selector, "."+itemClass) {
+					_, selector, _ = strings.Cut(selector, " ")
+				}
+				w.hides[selector] = true
 			}
 		}
 		depth = max(depth-1, 0)

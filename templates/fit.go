@@ -1,6 +1,7 @@
 package templates
 
 import (
+	"errors"
 	"maps"
 	"slices"
 
@@ -104,6 +105,12 @@ var (
 // the whole message and the first limit that this breaks.
 func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.Excess, error) {
 	whole, err := j.run(f, f.parts, v, lengths{})
+	if err != nil && f.wasText && !errors.Is(err, errTooLarge) {
+		if bare, bareErr := j.run(f, f.bare, v, lengths{}); bareErr == nil {
+			j.add(note{text: err.Error(), refused: true})
+			return bare.members, nil, nil
+		}
+	}
 	if err != nil {
 		return nil, nil, err
 	}

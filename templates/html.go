@@ -261,15 +261,24 @@ const commonTag = `<(?:!doctype|html|head|body|meta|title|link|style|table|tbody
 var startsAsHTML = regexp.MustCompile(`(?is)^[\s\x{FEFF}\x00]*(?:<[!?].*)?` + commonTag)
 
 // isHTML reports whether the text outside a mail's definitions is HTML. It must start with a tag, or have one after a
-// leading comment or prolog.
-func isHTML(tree *parse.Tree) bool {
+// leading comment or prolog. The text may come from the definitions that it calls.
+func isHTML(tree *parse.Tree, defined ...trees) bool {
 	var source []byte
-	walk(tree.Root, func(node parse.Node) {
+	var read func(parse.Node)
+	called := map[string]bool{}
+	read = func(node parse.Node) {
 		if text, ok := node.(*parse.TextNode); ok {
 			source = append(source, text.Text...)
-		} else {
-			source = append(source, 0)
+			return
 		}
-	})
+		source = append(source, 0)
+		for _, in := range defined {
+			if call, ok := node.(*parse.TemplateNode); ok && in[call.Name] != nil && !called[call.Name] {
+				called[call.Name] = true
+				walk(in[call.Name].Root, read)
+			}
+		}
+	}
+	walk(tree.Root, read)
 	return startsAsHTML.Match(source)
 }

@@ -27,7 +27,7 @@ var (
 	unsafeSchemes = schemes{"javascript", "vbscript", "data", "blob", "file"}
 	validScheme   = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9+.-]{0,63}$`)
 
-	numericColour = regexp.MustCompile(`(?i)\b(?:rgb|hsl)a?\( *` + colourPart + `(?:(?: *[,/] *| +)` + colourPart + `){2,3} *\)`)
+	numericColour = regexp.MustCompile(`(?i)\b(?:rgba?|hsla?|hwb|(?:ok)?l(?:ab|ch))\( *` + colourPart + `(?:(?: *[,/] *| +)` + colourPart + `){2,3} *\)`)
 	imageSource   = regexp.MustCompile(`^(\s*)(\S*)([\s\w.]*)$`)
 )
 
@@ -56,7 +56,7 @@ func (s schemes) has(scheme string) bool {
 // allow reports whether url is relative, or has one of the schemes.
 func (s schemes) allow(url string) bool {
 	scheme, _, found := strings.Cut(url, ":")
-	return !found || strings.Contains(scheme, "/") || s.has(scheme)
+	return !found || strings.ContainsAny(scheme, "/?#") || s.has(scheme)
 }
 
 // start reports whether text starts with a whole URL.

@@ -133,6 +133,9 @@ func TestAllowedValues(t *testing.T) {
 		{`<td background=@ style="background:url(@)">`, "cid:a", `<td background=cid:a style="background:url(cid:a)">`},
 		{`<img srcset="@">`, "cid:a&b 1.5x, /b 2x", `<img srcset="cid:a&amp;b 1.5x, /b 2x">`},
 		{`<p style="color:@">`, "rgb(1,2,3)", `<p style="color:rgb(1,2,3)">`},
+		{`<p style="color:@">`, "oklch(70% 0.1 200) hwb(1 2% 3%) lab(1 -2 3)", `<p style="color:oklch(70% 0.1 200) hwb(1 2% 3%) lab(1 -2 3)">`},
+		{`<a href="@">`, "?at=10:30", `<a href="?at=10:30">`},
+		{`<a href="@">`, "#note:1", `<a href="#note:1">`},
 		{`<style>p{border:@}</style>`, "1px solid HSLA(120deg 50% 50% / .5)", `<style>p{border:1px solid HSLA(120deg 50% 50% / .5)}</style>`},
 		{`<style>p{content:"@"}</style>`, "rgb(1,2,3)", `<style>p{content:"rgb\28 1,2,3\29 "}</style>`},
 		{`<td width=@ a=@@ b=@px c=x@ d=@>`, "", `<td width="" a="" b=px c=x d="">`},
@@ -193,6 +196,44 @@ func TestCheckSchemes(t *testing.T) {
 		require.ErrorAs(t, err, &invalid, list)
 		assert.Equal(t, "URLSchemes", invalid.Field)
 	}
+}
+
+func TestTextOutsideDefinitionsIsHTMLOnlyInMail(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ channel, source, part string }{
+		{"email", `{{template "head" .}}Hi</html>{{define "head"}}<html>{{end}}`, "html"},
+		{"email", `{{template "start" .}}Hi</html>`, "html"},
+		{"email", `{{template "again" .}}Hi <b>{{define "again"}}{{if false}}{{template "again" .}}{{end}}{{end}}`, "text"},
+		{"newsletter", "<b>Hi</b>", "html"},
+		{"telegram", "<b>Hi</b>", "text"},
+		{"chat", `{{define "markup"}}markdown{{end}}<b>Hi</b>`, "text"},
+		{"sms", "<b>Hi</b>", "text"},
+		{"inbox", "<b>Hi</b>", "body"},
+	} {
+		set, err := New(Config{FS: fstest.MapFS{
+			"layout.tmpl":              {Data: []byte(`{{define "start"}}{{template "doctype"}}{{end}}{{define "doctype"}}<!doctype html>{{end}}`)},
+			"t/" + c.channel + ".tmpl": {Data: []byte(`{{define "subject"}}s{{end}}` + c.source)},
+		}})
+		require.NoError(t, err)
+		sent, err := set.Render(notifyq.Notification{Channel: notifyq.Channel(c.channel), Payload: []byte(`{"$notifyqTemplate":{"name":"t"}}`)})
+		require.NoError(t, err)
+		assert.Contains(t, text(membersOf(sent)[c.part]), "Hi", c)
+	}
+}
+
+// Version 0.4.0 sent such a file as text, so it accepted jobs without the variables of the layout's HTML.
+func TestStoredJobOfAPastedDocumentIsSentWithoutItsLayout(t *testing.T) {
+	t.Parallel()
+	set, err := New(Config{FS: fstest.MapFS{
+		"layout.tmpl":  {Data: []byte(`{{define "html"}}{{.Data.brand}}{{template "content" .}}{{end}}`)},
+		"t/email.tmpl": {Data: []byte(`{{define "subject"}}s{{end}}<p>{{.Data.a}}</p>`)},
+	}})
+	require.NoError(t, err)
+	page, warnings := sentHTML(t, set, "x", "")
+	assert.Equal(t, "<p>x</p>", page)
+	assert.Contains(t, warnings, ".Data.brand is missing")
+	_, err = set.Render(notifyq.Notification{Channel: notifyq.ChannelEmail, Payload: []byte(`{"$notifyqTemplate":{"name":"t","data":{"a":1}}}`)})
+	require.ErrorContains(t, err, ".Data.brand is missing")
 }
 
 func TestIsHTML(t *testing.T) {

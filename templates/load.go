@@ -63,6 +63,8 @@ type file struct {
 	bare map[string]executor
 	// wrapsText is true if the layout has its own text around the part "text".
 	wrapsText bool
+	// wasText is true if version 0.4.0 sent the part "html" as text, and so accepted jobs without the layout's variables.
+	wasText bool
 }
 
 type executor interface {
@@ -242,11 +244,15 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 		return l.compileParts(name, key, own, shared)
 	}
 	delete(own, name)
-	if (own["subject"] != nil || base == "email") && own["html"] == nil && isHTML(outside) {
+	m, _ := markupOf(base, own) // compileParts reports its error
+	if mail := base == "email" || own["subject"] != nil && m == plain && defaultMarkup[base] == ""; mail && own["html"] == nil && isHTML(outside, own, shared) {
 		asHTML := maps.Clone(own)
 		asHTML["html"] = outside
-		if f, err = l.compileParts(name, key, asHTML, shared); err == nil || own["text"] != nil {
+		if f, err = l.compileParts(name, key, asHTML, shared); own["text"] != nil {
 			return f, err
+		} else if err == nil {
+			f.wasText = true
+			return f, nil
 		}
 		// It loaded as text in earlier releases.
 		l.warnings = append(l.warnings, fmt.Sprintf("%s: is sent as plain text, because its HTML has a mistake: %v", name, err))
