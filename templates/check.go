@@ -267,7 +267,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		rendered, err := j.digest("", slices.Repeat([]notifyq.DigestItem{{ScheduledAt: now, Payload: payload}}, sampleItems))
 		return j, rendered, err
 	}
-	rendered, excess, err := j.alone(f, v, nil)
+	rendered, excess, err := j.fit(f, v, nil, allSteps)
 	if refusal := j.refusal(f, excess); err == nil && refusal != nil {
 		j.add(note{text: refusal.Error(), refused: true})
 	}

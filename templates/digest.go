@@ -88,7 +88,7 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	}
 	notes := j.notes // those of a discarded message are dropped
 	if newest.file != nil && len(items) == 1 {
-		rendered, _, err := j.alone(newest.file, &whole, newest.kept)
+		rendered, _, err := j.fit(newest.file, &whole, newest.kept, allSteps)
 		return rendered.with(newest.kept), err
 	}
 	if newest.file != nil && !slices.ContainsFunc(items, func(it item) bool { return it.name != newest.name }) {
@@ -148,7 +148,6 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	newest := items[len(items)-1]
 	limits := j.limitsOf(newest.file, newest.rendered)
 	mail = baseOf(string(j.channel)) == "email" || mail && !allPlain && limits == unlimited
-	kept := envelope(items, func(it item) members { return it.rendered })
 	_, filesFit := attachments(items, func(it item) members { return it.rendered })
 	switch {
 	case allPlain && (!hasBodies || !filesFit || !mail && own == nil):
@@ -156,9 +155,9 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	case len(items) == 1:
 		return items[0].rendered, nil
 	case own != nil:
-		return j.joinWith(own, items, whole, kept)
+		return j.joinWith(own, items, whole)
 	case !mail:
-		return j.summarize(key, items, kept, limits)
+		return j.summarize(key, items, limits), nil
 	}
 	rendered, err := j.joinMail(whole, allPlain)
 	if errors.Is(err, errTooLarge) {
@@ -173,25 +172,46 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	} else if !hasText { // a client that prefers text would miss an item
 		delete(rendered, "text")
 	}
-	return kept.with(rendered), err
+	return j.shortenItems(items, step{}).with(rendered), err
 }
 
 // joinWith renders the application's digest file.
-func (j *job) joinWith(own *file, items []item, whole *view, kept members) (members, error) {
+func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 	to := dialect{markup: own.markup}
 	if own.markup == telegram {
 		to = telegramDialects["html"]
 	} else if own.markup == markdown && j.limitsOf(own, items[len(items)-1].rendered) == size.Telegram {
 		to = telegramDialects["markdownv2"]
 	}
-	for _, it := range items {
-		it.convert(to)
+	join := func(most step, steps []step) (members, *size.Excess, error) {
+		kept := j.shortenItems(items, most)
+		for _, it := range items {
+			it.convert(to)
+		}
+		rendered, excess, err := j.fit(own, whole, kept, steps)
+		return kept.with(rendered), excess, err
 	}
-	rendered, excess, err := j.fit(own, whole, kept, digestSteps)
+	rendered, excess, err := join(step{}, nil)
+	if excess != nil && !j.probing { // the items' variables come first, because a cut in .Text would remove its closing link
+		j.shortened(*excess)
+		n := longest(func(n int) bool {
+			_, excess, _ := join(step{itemText, n}, nil)
+			return excess == nil
+		})
+		rendered, excess, err = join(step{itemText, n}, digestSteps)
+	}
 	if excess != nil {
 		err = errTooLarge
 	}
-	return kept.with(rendered), err
+	return rendered, err
+}
+
+// shortenItems renders the items again unless the step is zero, and returns their envelope.
+func (j *job) shortenItems(items []item, most step) members {
+	for i := 0; i < len(items) && most.kinds != 0; i++ {
+		_ = j.renderItem(&items[i], lengths{step: most}) // shortening cannot make an item fail
+	}
+	return envelope(items, func(it item) members { return it.rendered })
 }
 
 // joinMail renders the built-in digest mail.

@@ -111,14 +111,20 @@ type output struct {
 	left    *int // of maxRenderedBytes
 	text    []byte
 
-	placed     int   // the number of variables whose containing text is known
-	listStarts []int // of the open ranges
+	placed int // the number of variables whose containing text is known
+	lists  []openList
 
 	// The position in the part "json".
 	inString, afterBackslash bool
 	stringStart              int
 	key                      string   // the latest member name
 	path                     []string // the names of the open objects and arrays
+}
+
+// An openList is the state at the start of a range.
+type openList struct {
+	start, itemRanges int
+	inURL             bool
 }
 
 func (o *output) Write(p []byte) (int, error) {
@@ -128,7 +134,8 @@ func (o *output) Write(p []byte) (int, error) {
 	case !ok || o.part == "html":
 		o.literal(p)
 	case value[0] == kindListStart:
-		o.listStarts = append(o.listStarts, len(o.text))
+		inURL, _ := o.inURL()
+		o.lists = append(o.lists, openList{len(o.text), o.job.itemRanges, inURL})
 	case value[0] == kindListEnd:
 		o.endList()
 	default:
@@ -243,7 +250,7 @@ func (o *output) markup() markup {
 
 func (o *output) kindOf(s string) variableKind {
 	switch {
-	case o.lengths.byIndex == nil && o.lengths.shown == 0: // most messages fit, and looking for links is slow
+	case o.lengths.byIndex == nil && o.lengths.kinds == 0: // most messages fit, and looking for links is slow
 		return fixedText
 	case size.IsLink(s):
 		return wholeLink
@@ -258,7 +265,7 @@ func (o *output) variable(kind variableKind, s string, m markup) string {
 	v := variable{kind: kind, length: utf8.RuneCountInString(s)}
 	o.variables = append(o.variables, v)
 	if n := o.lengths.of(len(o.variables)-1, v); n < v.length && kind != fixedText {
-		return size.Cut(s, n, size.Markup(m), ellipsisOf(o.file.limits))
+		return cut(s, n, m, ellipsisOf(o.file.limits))
 	}
 	return s
 }
@@ -270,15 +277,21 @@ func (o *output) place(in string) {
 	}
 }
 
-// endList treats all that a range has printed as one variable, if that is a piece of one text.
+// endList treats all that a range has printed as one variable, if that is a piece of one text. A digest must count the items that
+// it omits, so they are exempt.
 func (o *output) endList() {
-	last := len(o.listStarts) - 1
-	start := o.listStarts[last]
-	if o.listStarts = o.listStarts[:last]; o.isURL() || o.part == "json" && (!o.inString || start < o.stringStart) {
+	list := o.lists[len(o.lists)-1]
+	o.lists = o.lists[:len(o.lists)-1]
+	start := list.start
+	if list.itemRanges != o.job.itemRanges || o.part == "json" && (!o.inString || start < o.stringStart) {
 		return
 	}
 	whole := o.decoded(start)
-	if s := o.variable(listText, whole, o.markup()); s != whole {
+	kind := listText
+	if list.inURL {
+		kind = fixedText
+	}
+	if s := o.variable(kind, whole, o.markup()); s != whole {
 		o.text = o.text[:start]
 		o.append(s + whole[len(strings.TrimRight(whole, " \n")):]) // the text after it may rely on its last line break
 	}

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sort"
+	"strings"
 
+	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -36,11 +39,12 @@ func (j *job) limitsOf(f *file, m members) size.Format {
 	return unlimited
 }
 
-func measure(limits size.Format, m members) []size.Excess {
+// measure counts the unsubscribe link that the worker will insert in kept members.
+func (j *job) measure(limits size.Format, m members) []size.Excess {
 	if limits == unlimited {
 		return nil
 	}
-	return size.Check(limits, m.encode())
+	return size.Check(limits, optout.Fill(m.encode(), j.link.String()))
 }
 
 // ellipsisOf returns the text that ends a shortened variable. One "…" would double the price of an SMS.
@@ -49,6 +53,21 @@ func ellipsisOf(limits size.Format) string {
 		return "..."
 	}
 	return "…"
+}
+
+// cut is size.Cut for text that may contain the stand-in for an unsubscribe link.
+func cut(s string, n int, m markup, ellipsis string) string {
+	short, end := size.Cut(s, n, size.Markup(m), ellipsis), 0
+	for end < min(len(short), len(s)) && short[end] == s[end] {
+		end++
+	}
+	for _, standIn := range []string{noLink, unfilled} {
+		from := max(end-len(standIn)+1, 0)
+		if i := strings.Index(s[from:], standIn); i >= 0 && from+i < end {
+			return s[:from+i] + short[end:]
+		}
+	}
+	return short
 }
 
 // A variable is text that is not the template's own.
@@ -70,18 +89,20 @@ const (
 
 // lengths are the most characters that variables may have.
 type lengths struct {
-	shown   int         // for every shownText, unless it is 0
+	step                // for all variables of its kinds
 	byIndex map[int]int // in the order of printing
 }
 
 func (l lengths) of(index int, v variable) int {
-	if n, ok := l.byIndex[index]; ok {
+	switch n, ok := l.byIndex[index]; {
+	case ok:
 		return n
+	case v.kind&l.kinds == 0:
+		return v.length
+	case v.kind&(wholeLink|listText) != 0:
+		return max(l.least, longLink)
 	}
-	if v.kind == shownText && l.shown > 0 {
-		return l.shown
-	}
-	return v.length
+	return l.least
 }
 
 // A step shortens some kinds of variables, but not below a length.
@@ -90,15 +111,22 @@ type step struct {
 	least int
 }
 
-// readableLength is what a digest keeps of each variable. It would rather omit items than cut more.
-const readableLength = 100
+const (
+	// readableLength is what a digest keeps of each variable. It would rather omit items than cut more.
+	readableLength = 100
+	longLink       = 500
+	// itemText is what is shortened in the items of a digest.
+	itemText = shownText | listText | wholeLink
+)
 
 // allSteps are ordered by the harm that they do. Names, codes, amounts and ordinary links are shorter than their limits.
 var (
 	allSteps = []step{
-		{shownText, readableLength}, {shownText | pushData, readableLength}, {listText, 0}, {shownText | pushData, 30}, {wholeLink, 500},
+		{shownText, readableLength}, {shownText | pushData, readableLength}, {listText, 0}, {shownText | pushData, 30}, {wholeLink, longLink},
 	}
 	digestSteps = allSteps[:2]
+	// A Slack header or button can be too short for an ordinary link, or for 30 escaped characters.
+	slackSteps = append(slices.Clip(allSteps), step{shownText | wholeLink, 0})
 )
 
 // fit renders a file, and shortens its longest variables until the message fits with the kept members. If it cannot, it returns
@@ -115,9 +143,15 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 		return nil, nil, err
 	}
 	limits := j.limitsOf(f, whole.with(kept))
-	broken := measure(limits, whole.with(kept))
+	broken := j.measure(limits, whole.with(kept))
 	if len(broken) == 0 {
 		return whole.members, nil, nil
+	} else if j.sensitive || j.probing {
+		return whole.members, &broken[0], nil
+	}
+	alone := len(steps) == len(allSteps)
+	if alone && limits == size.Slack {
+		steps = slackSteps
 	}
 	try := func(byIndex map[int]int) (draft, []size.Excess) {
 		d, err := j.run(f, f.parts, v, lengths{byIndex: byIndex})
@@ -125,39 +159,64 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 			return whole, broken
 		}
 		if limits == size.Slack {
-			d.members = fewerBlocks(d.members, len(steps) == len(allSteps))
+			d.members = fewerBlocks(d.members, alone)
 		}
-		return d, measure(limits, d.with(kept))
+		return d, j.measure(limits, d.with(kept))
 	}
+	var d draft
+	left := broken
 	if j.known != nil {
-		if d, left := try(j.known); len(left) == 0 {
-			j.shortened(broken[0])
-			return d.members, nil, nil
+		d, left = try(j.known)
+	}
+	if len(left) > 0 {
+		d, left, j.chosen = apply(steps, map[int]int{}, try)
+		// The text that was cut before a link was omitted may fit now.
+		links := maps.Clone(j.chosen)
+		maps.DeleteFunc(links, func(i, n int) bool { return d.variables[i].kind != wholeLink || d.variables[i].length <= n })
+		if len(left) == 0 && len(links) > 0 {
+			d, left, j.chosen = apply(steps, links, try)
 		}
 	}
-	chosen := map[int]int{}
+	if len(left) > 0 {
+		return whole.members, &broken[0], nil
+	}
+	j.shortened(broken[0])
+	return d.members, nil, nil
+}
+
+// A trial renders a message with the given lengths, and measures it.
+type trial func(byIndex map[int]int) (draft, []size.Excess)
+
+// apply takes steps until the message fits.
+func apply(steps []step, chosen map[int]int, try trial) (draft, []size.Excess, map[int]int) {
+	d, left := try(chosen)
 	for _, s := range steps {
-		d, left := try(chosen)
 		if len(left) > 0 && !slices.ContainsFunc(left, func(e size.Excess) bool { return e.Texts == nil }) { // no text changes a count
 			chosen = s.search(d.variables, left, chosen, try)
 			d, left = try(chosen)
 		}
-		if len(left) == 0 {
-			j.shortened(broken[0])
-			j.chosen = chosen
-			return d.members, nil, nil
-		}
 	}
-	return whole.members, &broken[0], nil
+	return d, left, chosen
 }
 
 func (j *job) shortened(reason size.Excess) {
+	if j.sensitive {
+		j.cutSubject = &reason
+	}
 	j.add(note{text: "the message was shortened, because " + reason.Field + " " + reason.Rule})
+}
+
+// longest returns the greatest length at which a digest's variables fit, but at least readableLength.
+func longest(fits func(n int) bool) int {
+	if !fits(readableLength) {
+		return readableLength
+	}
+	return readableLength + sort.Search(size.SlackCharacters, func(n int) bool { return !fits(readableLength + n + 1) })
 }
 
 // search returns the greatest lengths that remove the excesses, or else the least ones. It bisects for all excesses at once, so
 // that their number does not multiply the renderings.
-func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, try func(map[int]int) (draft, []size.Excess)) map[int]int {
+func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, try trial) map[int]int {
 	type bounds struct {
 		indexes   []int
 		fits, not int
@@ -173,17 +232,17 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		byField[e.Field] = b
 	}
 	for {
-		trial, done := maps.Clone(chosen), true
+		next, done := maps.Clone(chosen), true
 		for _, b := range byField {
 			done = done && b.not-b.fits <= 1
 			for _, i := range b.indexes {
-				trial[i] = min(lengths{byIndex: trial}.of(i, all[i]), (b.fits+b.not)/2)
+				next[i] = min(lengths{byIndex: next}.of(i, all[i]), (b.fits+b.not)/2)
 			}
 		}
 		if done {
-			return trial
+			return next
 		}
-		_, left := try(trial)
+		_, left := try(next)
 		for field, b := range byField {
 			if middle := (b.fits + b.not) / 2; slices.ContainsFunc(left, func(e size.Excess) bool { return e.Field == field }) {
 				b.not = middle

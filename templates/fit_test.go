@@ -3,6 +3,7 @@ package templates_test
 import (
 	"encoding/json"
 	"fmt"
+	"html"
 	"slices"
 	"strconv"
 	"strings"
@@ -298,5 +299,125 @@ func TestSchedulingSearchesOnceForManyUsers(t *testing.T) {
 			require.Len(t, rendered, len(`{"text":""}`)+1600)
 		}
 		require.Less(t, renders, 500)
+
+		renders = 0
+		for i := range 200 {
+			p := userPayload("", `{"v":"`+strings.Repeat("a", 1700)+`"}`, "id", strconv.Itoa(i))
+			_, err := set.Render(notifyq.Notification{Channel: "SMS", Payload: p, Digest: &notifyq.Digest{}})
+			require.NoError(t, err)
+		}
+		require.Less(t, renders, 1100, "the digest that is tried is not shortened")
 	})
+}
+
+func TestAListNamedItemsIsShortened(t *testing.T) {
+	t.Parallel()
+	lines := slices.Repeat([]string{"tea"}, 1000)
+	for _, source := range []string{
+		`{{range .Data.Items}}{{.}} {{end}}STOP`,
+		`{{with .Data}}{{range .Items}}{{.}} {{end}}{{end}}STOP`,
+		`{{$all := .Items}}{{range $all}}{{range .Data.Items}}{{.}} {{end}}STOP{{end}}`,
+	} {
+		got := scheduleAndDeliver(t, load(t, "t/sms.tmpl", source), "SMS", variables{"Items": lines})
+		require.Regexp(t, `^(tea ){390,}\w*\.\.\. STOP$`, got.Text, source)
+	}
+}
+
+func TestAListInALinkIsNotCut(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", `{{.Data.v}} https://a.example/?{{range .Data.ids}}id={{.}}&{{end}}a`)
+	got := scheduleAndDeliver(t, set, "SMS", variables{"v": strings.Repeat("a", 200), "ids": slices.Repeat([]int{1}, 305)})
+	require.True(t, strings.HasSuffix(got.Text, "... https://a.example/?"+strings.Repeat("id=1&", 305)+"a"), got.Text)
+}
+
+func TestOmittingALongLinkCostsNoOtherText(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", "{{.Data.issue}}|{{range .Data.labels}}{{.}},{{end}}|{{.Data.v}}|{{.Data.url}}")
+	issue := strings.Repeat("i", 200)
+	data := variables{"issue": issue, "labels": []string{"a", "b"}, "v": "https://a.example/" + strings.Repeat("a", 1700), "url": issueURL}
+	require.Equal(t, issue+"|a,b,|...|"+issueURL, scheduleAndDeliver(t, set, "SMS", data).Text)
+}
+
+func TestAnyTextFitsSlacksShortFields(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/slack.tmpl", `«text:Re: {{.Data.v}}»«json:{"slack":{"blocks":[{"type":"header","text":{"type":"plain_text","text":"On {{.Data.v}}"}},
+		{"type":"actions","elements":[{"type":"button","text":{"type":"plain_text","text":"Open {{.Data.v}}"},"url":"{{.Data.url}}"}]}]}}»`)
+	for _, v := range []string{"https://a.example/" + strings.Repeat("a", 200), strings.Repeat("<>", 14), strings.Repeat("&", 200)} {
+		got := scheduleAndDeliver(t, set, "SLACK", variables{"v": v, "url": issueURL})
+		require.Empty(t, size.Check(size.Slack, got.payload))
+		require.Equal(t, "Re: "+v, html.UnescapeString(got.Text))
+		require.Contains(t, string(got.payload), issueURL)
+	}
+}
+
+func TestADigestFileKeepsTheItemsClosingLinks(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", "{{.Data.v}} {{.Data.url}}", "digest/sms.tmpl", "News:{{range .Items}}\n{{.Text}}{{end}} STOP")
+	p := payloadOf(t, variables{"v": strings.Repeat("a", 1700), "url": issueURL})
+	got := deliver(t, set, digest("SMS", p, p))
+	line := `\na{700,}\.\.\. \Q` + issueURL + `\E`
+	require.Regexp(t, `^News:`+line+line+` STOP$`, got.Text)
+	require.Equal(t, "the message was shortened, because text must be at most 1600 characters", got.warning)
+}
+
+func TestAMessageFitsWithItsPlaceholdersFilled(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/push.tmpl", "{{.Data.v}}")
+	p := payloadOf(t, variables{"v": strings.Repeat("a", 5000)}, `"data":{"stop":"{{unsubscribe_url}}"}`)
+	for _, d := range []*notifyq.Delivery{{Channel: "PUSH", Payload: p}, digest("PUSH", p, p)} {
+		d.UnsubscribeURL = optOut + strings.Repeat("u", 200)
+		require.Empty(t, size.Check(size.Push, []byte(send(t, set, *d))))
+	}
+}
+
+func TestAPushDigestFitsWithTheNewestItemsMembers(t *testing.T) {
+	t.Parallel()
+	p := payloadOf(t, variables{"v": strings.Repeat("好", 1400), "url": issueURL})
+	for _, extra := range []string{`{"data":{"comment":{{.Data.v}}}}`, `{"apns":{"aps":{"alert":{"subtitle":{{.Data.v}}}}}}`} {
+		for _, own := range []string{"other", "digest"} {
+			set := load(t, "t/push.tmpl", `«body:{{.Data.v}}»«url:{{.Data.url}}»«json:`+extra+`»`, own+"/push.tmpl", "{{range .Items}}{{.Text}}\n{{end}}")
+			got := deliver(t, set, digest("PUSH", p, p))
+			require.Empty(t, size.Check(size.Push, got.payload))
+			require.Regexp(t, `^好{99,}…\n好{99,}…$`, got.Text)
+			require.Equal(t, issueURL, got.Data["url"])
+		}
+	}
+	token := strings.Repeat("k", 1500)
+	set := load(t, "t/push.tmpl", `«body:{{.Data.v}}»«json:{"data":{"token":"{{.Data.token}}"}}»`)
+	p = payloadOf(t, variables{"v": strings.Repeat("a", 200), "token": token})
+	require.Equal(t, token, deliver(t, set, digest("PUSH", slices.Repeat([][]byte{p}, 50)...)).Data["token"], "items are omitted first")
+}
+
+func TestALongLinkOrListCostsADigestNoOtherItem(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", "{{range .Data.v}}{{.}} {{end}}{{.Data.c}} {{.Data.url}}")
+	short := payloadOf(t, variables{"v": []int{}, "c": "b", "url": issueURL})
+	for _, data := range []variables{
+		{"v": []int{}, "c": "https://a.example/" + strings.Repeat("a", 1700), "url": issueURL},
+		{"v": slices.Repeat([]int{1}, 1000), "c": "a", "url": issueURL},
+	} {
+		got := deliver(t, set, digest("SMS", payloadOf(t, data), short))
+		require.Regexp(t, `\.\.\. (a )?\Q`+issueURL+`\E\nb \Q`+issueURL+`\E$`, got.Text)
+	}
+}
+
+func TestASensitiveSubjectIsNotCutAtScheduling(t *testing.T) {
+	t.Parallel()
+	set, p := load(t, "t/email.tmpl", "«subject:{{.Data.v}}»t"), payloadOf(t, variables{"v": strings.Repeat("a", 1001)})
+	_, err := set.Render(notifyq.Notification{Channel: "EMAIL", Payload: p, Sensitive: true})
+	require.ErrorContains(t, err, "subject must be at most 1000 bytes, and a sensitive message is never shortened")
+	require.Len(t, deliver(t, set, &notifyq.Delivery{Channel: "EMAIL", Payload: p, Sensitive: true}).Subject, 1000, "it was accepted earlier")
+}
+
+func TestACutNeverSplitsAMissingLink(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", `{{truncate .Data.n (print "stop " .UnsubscribeURL)}}|{{range .Data.v}}{{.}} {{$.UnsubscribeURL}} {{end}}`)
+	plain := []byte(`{"text":"` + strings.Repeat("c {{unsubscribe_url}} ", 100) + `"}`)
+	for n := 8; n < 20; n++ {
+		p := payloadOf(t, variables{"n": n, "v": slices.Repeat([]string{strings.Repeat("a", n)}, 200)})
+		for _, d := range []*notifyq.Delivery{{Channel: "SMS", Payload: p}, digest("SMS", p, plain)} {
+			d.Essential, d.UnsubscribeURL = true, ""
+			require.NotRegexp(t, `[A-Z]`, deliver(t, set, d).Text)
+		}
+	}
 }

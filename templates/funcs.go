@@ -140,15 +140,20 @@ func (f *file) truncate(characters int, value any) (any, error) {
 	case utf8.RuneCountInString(s) <= characters, strings.Contains(s, noteMark):
 		return value, nil
 	case rendered:
-		return escaped(size.Cut(s, characters, size.Markup(f.markup), ellipsis)), nil
+		return escaped(cut(s, characters, f.markup, ellipsis)), nil
 	case size.IsLink(s): // the label of a link
 		return string([]rune(s)[:max(characters-utf8.RuneCountInString(ellipsis), 0)]) + ellipsis, nil
 	}
-	return size.Cut(s, characters, size.Plain, ellipsis), nil
+	return cut(s, characters, plain, ellipsis), nil
 }
 
 // printf fails where fmt would print an error, such as %!f(int=10), into a customer's message.
 func printf(format string, args ...any) (string, error) {
+	if format == "%T" && len(args) == 1 { // it is how a template tests a variable's type
+		if u, ok := args[0].(unprintable); ok {
+			args = []any{u.value}
+		}
+	}
 	s := fmt.Sprintf(format, args...)
 	if strings.Contains(s, "%!") && !strings.Contains(format+fmt.Sprint(args...), "%!") {
 		return "", problem("has a format that does not suit its values; use decimal for numbers")

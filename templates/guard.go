@@ -36,7 +36,7 @@ func guard(part string, statements *parse.ListNode) {
 		case *parse.ActionNode:
 			guardAction(part, node.Pipe)
 		case *parse.RangeNode:
-			if part != "html" && !strings.HasSuffix(node.Pipe.String(), ".Items") { // a digest must count the items that it omits
+			if part != "html" {
 				nodes = append(nodes[:len(nodes)-1], signal(kindListStart, node), node, signal(kindListEnd, node))
 			}
 			source := sourceOf(node.Pipe.Cmds[0])
@@ -81,6 +81,7 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 				command.Args[k] = guardArgument(arg, tested && count == 1)
 			case prints:
 				command.Args[k] = group(call("_printable", argSource, guardArgument(arg, false)))
+			case (function == "eq" || function == "ne") && endsInPrinter(arg): // no reader sees it, as in eq (print .Data.a) "<nil>"
 			case function == "len" && tested:
 				command.Args[k] = group(call("or", guardArgument(arg, true), literal("", arg)))
 			default:
@@ -92,6 +93,11 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 		}
 		tested = onlyTests(function, true, tested)
 	}
+}
+
+func endsInPrinter(arg parse.Node) bool {
+	pipe, ok := arg.(*parse.PipeNode)
+	return ok && slices.Contains(printers, functionOf(pipe, len(pipe.Cmds)-1))
 }
 
 // onlyTests reports whether a function's argument may be missing, because it is never printed.
@@ -188,6 +194,9 @@ func optional(_ string, value any, names ...string) any {
 func list(source string, value any) (any, error) {
 	if _, ok := value.(int); ok {
 		return nil, problem(source + " must be a list")
+	}
+	if items, _ := value.([]*view); len(items) > 0 {
+		items[0].job.itemRanges++
 	}
 	return value, nil
 }

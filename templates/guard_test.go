@@ -108,3 +108,10 @@ func TestAPercentSignInALink(t *testing.T) {
 		require.Equal(t, []string{"/files/" + want, "https://a.example/" + want, `<a href="/files/` + want + `">`}, []string{got.URL, got.Body, got.HTML})
 	}
 }
+
+func TestAConditionMayCompareGosNotation(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/sms.tmpl", `{{if eq (print .Data.null) "<nil>"}}a{{end}}{{if ne (.Data.l | printf "%v") "[]"}}b{{end}}`+
+		`{{$type := printf "%T" .Data.l}}{{if eq $type "[]interface {}"}}c{{end}}`)
+	require.Equal(t, "ac", scheduleAndDeliver(t, set, "SMS", variables{"null": nil, "l": []int{}}).Text)
+}

@@ -72,7 +72,7 @@ func (o *output) dropScheme(value string) {
 	}
 	tail := o.text[max(len(o.text)-64, 0):]
 	start := len(o.text) - len(tail) + bytes.LastIndexAny(tail, "hH")
-	inList := len(o.listStarts) > 0 && o.listStarts[len(o.listStarts)-1] > start
+	inList := len(o.lists) > 0 && o.lists[len(o.lists)-1].start > start
 	if !inList && schemeAhead.Match(tail) && schemes(slices.Concat(usualSchemes, o.job.schemes)).start(value) {
 		o.text = o.text[:start]
 	}

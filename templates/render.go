@@ -58,6 +58,7 @@ type job struct {
 	zone      string
 	link      link
 	sensitive bool // it is never shortened
+	probing   bool // a digest is rendered only to find errors, so it is not shortened
 
 	language string // of a digest's own words
 
@@ -65,12 +66,15 @@ type job struct {
 	known, chosen map[int]int
 
 	notes []note
+	// cutSubject makes scheduling refuse a sensitive message, of which nothing else is ever cut.
+	cutSubject *size.Excess
 	// The file that is running, and the HTML that its text may be derived from.
 	file *file
 	page executor
 
 	// What the templates have read.
 	usedUser, usedZone, usedLink, usedItems bool
+	itemRanges                              int // how often they have ranged over .Items
 }
 
 // view is what a template receives. It describes a notification, a digest or one of its items.
@@ -168,16 +172,8 @@ func (j *job) single(payload []byte, scheduledAt time.Time) (members, error) {
 	if err != nil {
 		return nil, err
 	}
-	rendered, _, err := j.alone(f, j.view(m, scheduledAt), m.kept) // the provider may accept more than the limits say
+	rendered, _, err := j.fit(f, j.view(m, scheduledAt), m.kept, allSteps) // the provider may accept more than the limits say
 	return rendered.with(m.kept), err
-}
-
-// alone is fit for a message that is not combined with others.
-func (j *job) alone(f *file, v *view, kept members) (members, *size.Excess, error) {
-	if j.sensitive {
-		return j.fit(f, v, kept, nil)
-	}
-	return j.fit(f, v, kept, allSteps)
 }
 
 // A draft is the result of running a file once.
@@ -247,7 +243,7 @@ func shorten(s string, maxBytes int) string {
 	if len(s) <= maxBytes {
 		return s
 	}
-	return size.Cut(s, utf8.RuneCountInString(strings.ToValidUTF8(s[:maxBytes-len("…")], ""))+1, size.Plain, "…")
+	return cut(s, utf8.RuneCountInString(strings.ToValidUTF8(s[:maxBytes-len("…")], ""))+1, plain, "…")
 }
 
 func parseExtra(object []byte) (members, error) {

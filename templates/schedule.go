@@ -41,15 +41,16 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 	v, item := j.view(m, now), notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
 	try := func() (alone, whole members, err error) {
 		j.known = result.lengths // the search would take most of the caller's transaction
-		alone, excess, err := j.alone(f, v, m.kept)
+		alone, excess, err := j.fit(f, v, m.kept, allSteps)
 		if j.chosen != nil {
 			result.lengths = j.chosen
 		}
-		if j.known = nil; err == nil && key.item {
+		if err == nil && key.item {
+			j.probing = true
 			whole, err = j.digest("", []notifyq.DigestItem{item, item})
+			j.probing = false
 		}
-		j.chosen = nil
-		return alone, whole, cmp.Or(err, j.refusal(f, excess))
+		return alone, whole, cmp.Or(err, j.refusal(f, cmp.Or(excess, j.cutSubject)))
 	}
 	alone, whole, err := try()
 	result.rendered, result.needsLink = alone, j.usedLink && (alone.printsNoLink() || whole.printsNoLink())

@@ -36,18 +36,15 @@ func (l *library) translate(d *notifyq.Delivery) json.RawMessage {
 type summary struct {
 	*job
 	items  []item
-	kept   members
+	kept   members // of the latest lines
 	limits size.Format
 	dialect
 }
 
-// maxListed is more than any channel's limit, in characters.
-const maxListed = size.SlackCharacters + 1
-
 // summarize lists the items with the longest variables that let all fit. If that would leave too little of each, it lists
 // as many as fit. Like the default summary, it gives a gateway all of them in "digest".
-func (j *job) summarize(key string, items []item, kept members, limits size.Format) (members, error) {
-	s := summary{job: j, items: items, kept: kept, limits: limits, dialect: dialect{markup: plain}}
+func (j *job) summarize(key string, items []item, limits size.Format) members {
+	s := summary{job: j, items: items, limits: limits, dialect: dialect{markup: plain}}
 	var entries [][]byte
 	for _, it := range items {
 		at, _ := json.Marshal(it.ScheduledAt) // it was decoded from JSON
@@ -59,52 +56,47 @@ func (j *job) summarize(key string, items []item, kept members, limits size.Form
 	if limits == unlimited { // an unknown chat or gateway
 		s.limits = size.Telegram
 	}
-	m, err := s.fit()
-	return m.with(members{"digest": members{"key": quote(key), "items": array(entries)}.encode()}), err
+	return s.fit().with(members{"digest": members{"key": quote(key), "items": array(entries)}.encode()})
 }
 
-func (s *summary) fit() (members, error) {
-	lines, err := s.lines(0)
-	m := s.message(lines)
-	broken := measure(s.limits, m)
-	if err != nil || len(broken) == 0 {
-		return m, err
+func (s *summary) fit() members {
+	whole := s.message(s.lines(step{}))
+	broken := s.measure(s.limits, whole)
+	if len(broken) == 0 || s.probing {
+		return whole
 	}
 	s.shortened(broken[0])
-	tooLong := func(lines []string) bool { return len(measure(s.limits, s.message(lines))) > 0 }
-	// Shortening cannot make an item fail.
-	if lines, _ = s.lines(readableLength); tooLong(lines) {
-		return s.message(lines[:sort.Search(len(lines), func(n int) bool { return tooLong(lines[:n+1]) })]), nil
+	fits := func(lines []string) bool { return len(s.measure(s.limits, s.message(lines))) == 0 }
+	kinds := itemText
+	lines := s.lines(step{kinds, readableLength})
+	if !fits(lines[:min(len(lines), 1)]) { // the newest item's data leaves no room
+		kinds |= pushData
+		lines = s.lines(step{kinds, readableLength})
 	}
-	more := sort.Search(maxListed, func(n int) bool {
-		lines, _ := s.lines(readableLength + n + 1)
-		return tooLong(lines)
-	})
-	lines, _ = s.lines(readableLength + more)
-	return s.message(lines), nil
+	if !fits(lines) {
+		return s.message(lines[:sort.Search(len(lines), func(n int) bool { return !fits(lines[:n+1]) })])
+	}
+	return s.message(s.lines(step{kinds, longest(func(n int) bool { return fits(s.lines(step{kinds, n})) })}))
 }
 
-// lines returns the items that have a text, with variables of at most n characters unless n is 0.
-func (s *summary) lines(n int) (lines []string, err error) {
-	for i := range s.items {
-		it := &s.items[i]
-		if err := s.renderItem(it, lengths{shown: n}); err != nil {
-			return nil, err
-		}
+// lines returns the items that have a text.
+func (s *summary) lines(most step) (lines []string) {
+	s.kept = s.shortenItems(s.items, most)
+	for _, it := range s.items {
 		if s.usedItems { // the text of such a file is about all items, and only its blocks tell them apart
 			it.view.Text = cmp.Or(escaped(sectionsOf(it.rendered)), it.view.Text)
 		}
 		it.convert(s.dialect)
 		texts := slices.DeleteFunc([]string{string(it.view.Subject), string(it.view.Text)}, func(s string) bool { return s == "" })
 		line := strings.Join(texts, ": ")
-		if it.file == nil && n > 0 {
-			line = size.Cut(line, n, size.Markup(s.markup), ellipsisOf(s.limits))
+		if it.file == nil && most.kinds != 0 {
+			line = cut(line, most.least, s.markup, ellipsisOf(s.limits))
 		}
 		if line != "" {
 			lines = append(lines, line)
 		}
 	}
-	return lines, nil
+	return lines
 }
 
 func sectionsOf(m members) string {
