@@ -19,11 +19,16 @@ var placeholders = [...]string{"{{" + name + "}}", "{{ " + name + " }}", "%7B%7B
 // scheme is what editors put before a link that has none, in any spelling of JSON.
 const scheme = `(?i:https?:(?:\\?/|\\u002f){2})`
 
+const quote = `(?:\\?"|'|\\u002[27])`
+
 var endsWithScheme = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(scheme + `$`) })
+
+// emptyPath matches the slash that editors add to what they take for a host name.
+var emptyPath = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\\?/(` + quote + `)`) })
 
 // inHref matches any other spelling, but only as a whole href. Elsewhere it may be part of a URL that a user wrote.
 var inHref = sync.OnceValue(func() *regexp.Regexp {
-	const quote, blank = `(?:\\?"|'|\\u002[27])`, `(?: |%20|\+)*`
+	const blank = `(?: |%20|\+)*`
 	return regexp.MustCompile(`(?:\s|\\[nt])(?i:href) *= *` + quote + scheme + `?((?:\{|%7[bB]){2}` + blank + name + blank + `(?:\}|%7[dD]){2})` + quote)
 })
 
@@ -37,7 +42,9 @@ func Fill(payload []byte, link string) []byte {
 		if bytes.Contains(payload, []byte(p)) {
 			pieces := bytes.SplitN(payload, []byte(p), maxLinks+1)
 			for i, before := range pieces[:len(pieces)-1] {
-				pieces[i] = trimScheme(before)
+				if pieces[i] = trimScheme(before); len(pieces[i]) < len(before) {
+					pieces[i+1] = emptyPath().ReplaceAll(pieces[i+1], []byte("$1"))
+				}
 			}
 			payload = bytes.Join(pieces, []byte(link))
 		}

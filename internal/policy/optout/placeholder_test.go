@@ -54,6 +54,8 @@ func TestSchemeBeforeAPlaceholderIsRemoved(t *testing.T) {
 		}
 	}
 	assert.Equal(t, "Stop:\nLINK or LINK", fillText(t, "Stop:\nhttp://{{unsubscribe_url}} or https://{{unsubscribe_url}}"))
+	assert.Equal(t, `<a href="LINK"><a href='LINK'>`, fillText(t, `<a href="http://{{unsubscribe_url}}/"><a href='http://%7B%7Bunsubscribe_url%7D%7D/'>`))
+	assert.Equal(t, `"https://x.test/LINK/"`, fillText(t, `"https://x.test/{{unsubscribe_url}}/"`))
 	assert.Equal(t, "https://x.test/LINK", fillText(t, "https://x.test/{{unsubscribe_url}}"))
 	for _, text := range []string{Escape(`<a href="http://{{unsubscribe_url}}">`), `<a href="http://{{%20unsubscribe_url}}.x.test">`} {
 		assert.Equal(t, text, fillText(t, text))
