@@ -49,16 +49,27 @@ func TestStyleSheetsStayWithTheirItems(t *testing.T) {
 	require.NoError(t, err)
 	const dark = `<html><head><style>p{color:#fff}.pre{display:none}</style></head><body><i class=pre>hidden</i><p>dark</body></html>`
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: []byte(`{"digest":{}}`)}
-	for _, page := range []string{dark, `<p>plain</p>`, `<!--[if mso]><STYLE>p{top:0}</STYLE><![endif]--><p>part</p>`, dark} {
+	for _, page := range []string{dark, `<p class=pre>plain</p>`, `<!--[if mso]><STYLE>p{top:0}</STYLE><![endif]--><p>part</p>`, dark} {
 		d.Items = append(d.Items, notifyq.DigestItem{Payload: members{"subject": quote("s"), "html": quote(page)}.encode()})
 	}
 	require.NoError(t, set.Prepare(t.Context(), &d))
 	page := text(membersOf(d.Payload)["html"])
 	assert.Contains(t, page, "<head>\n<style>.notifyq-0 p{color:#fff}.notifyq-0 .pre{display:none}</style>\n</head>")
 	assert.Equal(t, 2, strings.Count(page, `<td class="notifyq-0">`+wrapperStart+"><tr><td><i class=pre>"))
-	assert.Contains(t, page, `<h2>s</h2><p>plain</p><hr>`)
+	assert.Contains(t, page, `<h2>s</h2><p class=pre>plain</p><hr>`)
 	assert.Contains(t, page, `<td class="notifyq-2"><!--[if mso]><STYLE>.notifyq-2 p{top:0}</STYLE><![endif]--><p>part</p></td>`)
-	assert.NotContains(t, textOf(page), "hidden")
+	assert.Equal(t, "s dark s plain s part s dark", strings.Join(strings.Fields(textOf(page)), " "))
+}
+
+func TestDigestItemMayEndWithALink(t *testing.T) {
+	t.Parallel()
+	set, err := htmlSet("")
+	require.NoError(t, err)
+	item := notifyq.DigestItem{Payload: []byte(`{"subject":"https://a.example/s","text":"https://a.example/t"}`)}
+	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: []byte(`{"digest":{}}`), Items: []notifyq.DigestItem{item, item}}
+	require.NoError(t, set.Prepare(t.Context(), &d))
+	const one = "https://a.example/s\n\nhttps://a.example/t"
+	assert.Equal(t, one+"\n\n---\n\n"+one, text(membersOf(d.Payload)["text"]))
 }
 
 func TestScope(t *testing.T) {
@@ -108,7 +119,8 @@ func TestPageWithoutNestingIsNotTouched(t *testing.T) {
 func TestTextOf(t *testing.T) {
 	t.Parallel()
 	for page, want := range map[string]string{
-		wholeMail: "{{.Data.a}}",
+		wholeMail:                                "{{.Data.a}}",
+		"<a href=" + noLink + ">Unsubscribe</a>": "Unsubscribe",
 		"<table><tr><td><p>Sum</p></td><td><p>4</p></td><td></td></tr><tr><td><p>a<p>b</td><td><p>c</table>": "Sum 4\n\na\n\nb\n\nc",
 		"<a href=/a>A</a><a href=/b>B</a>.":                                                                                         "A (/a) B (/b).",
 		"<h1>Hi\n  <b>A</b>nn</h1><p>a&amp;b<br>c<p>d":                                                                              "Hi Ann\n\na&b\nc\n\nd",

@@ -27,7 +27,8 @@ var (
 // element is an element that has not ended.
 type element struct {
 	name, href  string
-	start       int // in the text
+	scope       string // starts the selectors of the digest item that contains it
+	start       int    // in the text
 	hidden, pre bool
 	number      int // of a numbered list's next item
 }
@@ -75,10 +76,7 @@ func (w *textWriter) readStyles(css string) {
 		depth += strings.Count(rule, "{")
 		if selectors, style, _ := strings.Cut(rule, "{"); depth == 1 && hiddenStyle.MatchString(style) {
 			for selector := range strings.SplitSeq(selectors[strings.LastIndexAny(selectors, "/;")+1:], ",") {
-				if selector = strings.TrimSpace(selector); strings.HasPrefix(selector, "."+itemClass) {
-					_, selector, _ = strings.Cut(selector, " ")
-				}
-				w.hides[selector] = true
+				w.hides[strings.TrimSpace(selector)] = true
 			}
 		}
 		depth = max(depth-1, 0)
@@ -95,10 +93,13 @@ func (w *textWriter) start(t token) {
 	}
 	parent := w.parent()
 	e := element{name: t.Data, start: w.text.Len(), pre: parent.pre || t.Data == "pre" || keepsLines.MatchString(t.attr("style"))}
-	e.hidden = parent.hidden || w.isHidden(t)
+	if e.scope = parent.scope; strings.HasPrefix(t.attr("class"), itemClass) {
+		e.scope = "." + t.attr("class") + " "
+	}
+	e.hidden = parent.hidden || w.isHidden(t, "") || e.scope != "" && w.isHidden(t, e.scope)
 	switch href := strings.TrimSpace(t.attr("href")); {
 	case e.hidden:
-	case t.Data == "a" && !strings.HasPrefix(href, "#"):
+	case t.Data == "a" && !strings.HasPrefix(href, "#") && href != noLink:
 		e.href, w.space = href, w.space || strings.HasSuffix(w.text.String(), ")")
 	case t.Data == "td" || t.Data == "th":
 		row := w.text.String()[parent.start:]
@@ -122,9 +123,9 @@ func (w *textWriter) start(t token) {
 	}
 }
 
-func (w *textWriter) isHidden(t token) bool {
+func (w *textWriter) isHidden(t token, scope string) bool {
 	for class := range strings.FieldsSeq(t.attr("class")) {
-		if w.hides["."+class] || t.DataAtom != 0 && w.hides[t.Data+"."+class] {
+		if w.hides[scope+"."+class] || t.DataAtom != 0 && w.hides[scope+t.Data+"."+class] {
 			return true
 		}
 	}
