@@ -218,12 +218,12 @@ func longest(fits func(n int) bool) int {
 // that their number does not multiply the renderings.
 func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, try trial) map[int]int {
 	type bounds struct {
-		indexes   []int
-		fits, not int
+		indexes         []int
+		fits, not, next int
 	}
 	byField := map[string]*bounds{}
 	for _, e := range broken {
-		b := &bounds{fits: s.least}
+		b := &bounds{fits: s.least, next: s.least} // if the least is too long, one trial shows it
 		for i, v := range all {
 			if v.kind&s.kinds != 0 && v.length > s.least && slices.Contains(e.Texts, v.in) {
 				b.indexes, b.not = append(b.indexes, i), max(b.not, v.length)
@@ -232,23 +232,24 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		byField[e.Field] = b
 	}
 	for {
-		next, done := maps.Clone(chosen), true
+		tried, done := maps.Clone(chosen), true
 		for _, b := range byField {
 			done = done && b.not-b.fits <= 1
 			for _, i := range b.indexes {
-				next[i] = min(lengths{byIndex: next}.of(i, all[i]), (b.fits+b.not)/2)
+				tried[i] = min(lengths{byIndex: tried}.of(i, all[i]), b.next)
 			}
 		}
 		if done {
-			return next
+			return tried
 		}
-		_, left := try(next)
+		_, left := try(tried)
 		for field, b := range byField {
-			if middle := (b.fits + b.not) / 2; slices.ContainsFunc(left, func(e size.Excess) bool { return e.Field == field }) {
-				b.not = middle
+			if slices.ContainsFunc(left, func(e size.Excess) bool { return e.Field == field }) {
+				b.not = b.next
 			} else {
-				b.fits = middle
+				b.fits = b.next
 			}
+			b.next = (b.fits + b.not) / 2
 		}
 	}
 }

@@ -401,6 +401,18 @@ func TestALongLinkOrListCostsADigestNoOtherItem(t *testing.T) {
 	}
 }
 
+func TestADigestThatCannotFitIsNotSearched(t *testing.T) {
+	t.Parallel()
+	renders := 0
+	set, err := templates.New(templates.Config{
+		Funcs: map[string]any{"count": func(n int) int { renders += n / 20; return n }},
+		FS:    files("t/sms.tmpl", `{{count (len .Items)}}{{range .Items}}{{.Data.v}}{{end}}`),
+	})
+	require.NoError(t, err)
+	deliver(t, set, digest("SMS", slices.Repeat([][]byte{payloadOf(t, variables{"v": strings.Repeat("a", 9000)})}, 20)...))
+	require.Less(t, renders, 8)
+}
+
 func TestASensitiveSubjectIsNotCutAtScheduling(t *testing.T) {
 	t.Parallel()
 	set, p := load(t, "t/email.tmpl", "«subject:{{.Data.v}}»t"), payloadOf(t, variables{"v": strings.Repeat("a", 1001)})
