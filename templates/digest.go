@@ -25,7 +25,7 @@ const (
 	// combined is the directory of the built-in replacement. No payload can name it.
 	combined     = ".combined"
 	combinedMail = `{{define "subject"}}{{.Subject}}{{end}}
-{{define "text"}}{{range $i, $_ := .Items}}{{if $i}}` + "\n\n---\n\n{{end}}{{.Subject}}\n\n" + `{{.Text}}{{end}}{{end}}
+{{define "text"}}{{range $i, $_ := .Items}}{{if $i}}{{"\n\n"}}---{{"\n\n"}}{{end}}{{.Subject}}{{"\n\n"}}{{.Text}}{{end}}{{end}}
 {{define "html"}}{{range $i, $_ := .Items}}{{if $i}}<hr>{{end}}<h2>{{.Subject}}</h2>{{.HTML}}{{end}}{{end}}`
 )
 

@@ -34,6 +34,9 @@ func guard(part string, statements *parse.ListNode) {
 		case *parse.TemplateNode:
 			guardPipe(node.Pipe, false)
 		case *parse.ActionNode:
+			if space := spaceOf(node.Pipe); space != "" && (part == "text" || part == "body") { // as a value, it would continue a URL
+				nodes[len(nodes)-1] = &parse.TextNode{NodeType: parse.NodeText, Pos: node.Pos, Text: []byte(space)}
+			}
 			guardAction(part, node.Pipe)
 		case *parse.RangeNode:
 			if part != "html" {
@@ -49,6 +52,15 @@ func guard(part string, statements *parse.ListNode) {
 		guard(part, branchOf(node).ElseList)
 	}
 	statements.Nodes = nodes
+}
+
+// spaceOf returns the white space that an action such as {{"\n"}} prints, or "" for any other action.
+func spaceOf(pipe *parse.PipeNode) string {
+	s, ok := pipe.Cmds[0].Args[0].(*parse.StringNode)
+	if !ok || len(pipe.Cmds) > 1 || len(pipe.Decl) > 0 || strings.TrimSpace(s.Text) != "" {
+		return ""
+	}
+	return s.Text
 }
 
 func guardAction(part string, pipe *parse.PipeNode) {

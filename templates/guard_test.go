@@ -115,3 +115,9 @@ func TestAConditionMayCompareGosNotation(t *testing.T) {
 		`{{$type := printf "%T" .Data.l}}{{if eq $type "[]interface {}"}}c{{end}}`)
 	require.Equal(t, "ac", scheduleAndDeliver(t, set, "SMS", variables{"null": nil, "l": []int{}}).Text)
 }
+
+func TestPrintedSpaceEndsALink(t *testing.T) {
+	t.Parallel()
+	got := scheduleAndDeliver(t, load(t, "t/sms.tmpl", `{{.Data.url}}{{"\n"}}{{.Data.v}}`), "SMS", variables{"url": issueURL, "v": "a b"})
+	require.Equal(t, issueURL+"\na b", got.Text)
+}
