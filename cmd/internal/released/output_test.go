@@ -121,7 +121,8 @@ webhooks replay | crm -tenant acme -state pending -reason r
 webhooks disable | crm -tenant acme -reason r
 webhooks enable | crm -tenant acme -reason r
 webhooks delete | crm -tenant acme -yes -reason r
-purge | acme -yes -reason r`
+purge | acme -yes -reason r
+templates check | {templates}`
 
 // cliOutput returns the members that each command prints with -o json, against a real API and database. It omits tail,
 // which runs until it is interrupted and prints the same objects as list.
@@ -133,7 +134,9 @@ func cliOutput(t *testing.T) surface {
 	require.NoError(t, err)
 	job, event := addFailedJobs(t, db, client)
 	url, backendURL := serveAPI(t, client), serveBackendAPI(t, client)
-	ids := strings.NewReplacer("{job}", job.String(), "{event}", event.String(), "{redrive}", redriveID)
+	templates := t.TempDir()
+	require.NoError(t, os.CopyFS(templates, fstest.MapFS{"t/sms.tmpl": {Data: []byte("{{.Data.a}}")}}))
+	ids := strings.NewReplacer("{templates}", templates, "{job}", job.String(), "{event}", event.String(), "{redrive}", redriveID)
 	input := map[string]string{"bounce": "From: a@example.com\n\nText", "suppressions import": "email\neve@example.com\n"}
 	found := make(surface)
 	for line := range strings.Lines(strings.TrimSpace(script)) {
