@@ -262,7 +262,7 @@ func spell(value any) string {
 	var values []string
 	switch value := value.(type) {
 	case nil, *view, []*view:
-	case user:
+	case reader:
 		return value.Name
 	case []any:
 		for _, element := range value {

@@ -1,6 +1,7 @@
 package templates
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	htmltemplate "html/template"
@@ -38,7 +39,7 @@ func sentHTML(t testing.TB, set *Set, a, b any) (page, warnings string) {
 	payload, err := Payload("t", "", map[string]any{"a": a, "b": b})
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload, UnsubscribeURL: "https://example.com/u"}
-	notes, err := set.prepare(&d)
+	notes, err := set.prepare(context.Background(), &d)
 	require.NoError(t, err)
 	for _, n := range notes {
 		warnings += n.text + "\n"

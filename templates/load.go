@@ -42,6 +42,7 @@ type library struct {
 	files   map[string]*file
 	layouts map[string]trees
 	names   map[string]bool
+	stems   map[string][]string // by template; see sample.Files
 	// locales has the endings of the keys by what precedes them, as in "mention/email": {"de", "fr"}.
 	locales   map[string][]string
 	catalogue *locale.Catalogue
@@ -152,6 +153,7 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 			return nil, l.withRightName(paths[key], err)
 		}
 	}
+	l.listStems()
 	return l, l.addCombined()
 }
 
@@ -182,6 +184,21 @@ func (l *library) parseFile(name, source string) (trees, error) {
 		}
 	}
 	return defined, nil
+}
+
+func (l *library) listStems() {
+	l.stems = map[string][]string{}
+	for _, key := range slices.Sorted(maps.Keys(l.files)) {
+		if locale.IsLanguage(strings.TrimPrefix(path.Ext(key), ".")) {
+			key = strings.TrimSuffix(key, path.Ext(key))
+		}
+		name, stem := path.Dir(key), path.Base(key)
+		stems := l.stems[name]
+		if l.files[l.nearest(key, "", l.files[key] != nil)] != nil && !slices.Contains(stems, stem) {
+			stems = append(stems, stem)
+		}
+		l.stems[name] = stems
+	}
 }
 
 func (l *library) addLocale(key string) {

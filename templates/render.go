@@ -60,6 +60,8 @@ type job struct {
 	sensitive bool // it is never shortened
 	probing   bool // a digest is rendered only to find errors, so it is not shortened
 
+	unread func() (int, error) // nil at scheduling
+
 	language string // of a digest's own words
 
 	// known are lengths that made the same variables fit for another user. chosen are those that fit searched for.
@@ -102,9 +104,28 @@ func (j *job) view(m templated, scheduledAt time.Time) *view {
 }
 
 // User returns the recipient's ID and name, from the payload. The ID defaults to the job's User.
-func (v *view) User() user {
+func (v *view) User() reader {
 	v.job.usedUser = true
-	return user{ID: cmp.Or(v.user.ID, v.job.userID), Name: v.user.Name}
+	return reader{ID: cmp.Or(v.user.ID, v.job.userID), Name: v.user.Name, job: v.job}
+}
+
+type reader struct {
+	ID, Name string
+	job      *job
+}
+
+// Unread returns the number of unread items in the user's inbox. Scheduling tries 1.
+func (r reader) Unread() (int, error) {
+	if r.job.unread == nil {
+		return 1, nil
+	}
+	n, err := r.job.unread()
+	if errors.Is(err, content.ErrNoInbox) {
+		return 0, problem("needs a job with a user, and a worker with package users")
+	} else if err != nil {
+		return 0, problem("could not be read from the database")
+	}
+	return n, nil
 }
 
 // UnsubscribeURL returns the recipient's opt-out link.

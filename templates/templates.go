@@ -84,9 +84,12 @@ func New(cfg Config) (*Set, error) {
 		cfg.Logger = slog.Default()
 	}
 	s := &Set{cfg: cfg}
-	s.samples = sample.NewSource(s.preview)
-	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
+	s.samples = sample.NewSource(s.preview, func() map[string][]string {
 		l, _ := s.current() // while a file is broken, it is the previous version
+		return l.stems
+	})
+	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
+		l, _ := s.current()
 		return l.catalogue, l.locale
 	})
 	if _, err := s.current(); err != nil {
@@ -198,7 +201,7 @@ func (s *Set) render(n notifyq.Notification, refuseLink bool) (json.RawMessage, 
 // Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
 // cannot render a job, it logs the reason and returns an error that keeps the job pending without using an attempt.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
-	notes, err := s.prepare(d)
+	notes, err := s.prepare(ctx, d)
 	if err == nil {
 		for _, n := range notes[:min(len(notes), maxWarnings)] {
 			content.Warn(ctx, n.text)
@@ -224,7 +227,7 @@ func (s *Set) shouldLog(reason string) bool {
 	return true
 }
 
-func (s *Set) prepare(d *notifyq.Delivery) ([]note, error) {
+func (s *Set) prepare(ctx context.Context, d *notifyq.Delivery) ([]note, error) {
 	digest := isSummary(d)
 	if !digest && !content.IsTemplate(d.Payload) {
 		return nil, nil
@@ -234,6 +237,7 @@ func (s *Set) prepare(d *notifyq.Delivery) ([]note, error) {
 		return nil, err
 	}
 	j := &job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
+	j.unread = sync.OnceValues(content.Unread(ctx))
 	var rendered members
 	if digest {
 		if rendered, err = j.digest(d.DigestKey, d.Items); rendered == nil && err == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/providers/smtp"
@@ -444,4 +445,24 @@ func TestFormatsFollowTheFileAndNotTheReader(t *testing.T) {
 	for _, c := range [][3]string{{"PUSH", "de-CH", "1.234.567,50\u00a0€, März"}, {"PUSH", "fr", "€1,234,567.50, March"}, {"SMS", "de", "1.234.567,50 €, März"}} {
 		require.Equal(t, c[2], deliver(t, set, &notifyq.Delivery{Channel: notifyq.Channel(c[0]), Payload: payload("t", c[1], `{"v":123456750}`)}).Text)
 	}
+}
+
+func TestUnreadIsCountedOnlyIfATemplateReadsIt(t *testing.T) {
+	t.Parallel()
+	counts := 0
+	ctx := content.WithUnread(t.Context(), func() (int, error) { counts++; return 7, nil })
+	set := load(t, "t/sms.tmpl", "{{.User.Name}}.", "t/push.tmpl", `{{.User.Unread}}«json:{"apns":{"aps":{"badge":{{.User.Unread}}}}}»`)
+	sms, push := notifyq.Delivery{Channel: "SMS", Payload: payload("t", "", "{}")}, notifyq.Delivery{Channel: "PUSH", Payload: payload("t", "", "{}")}
+	_, err := set.Render(notifyq.Notification{Channel: "PUSH", Payload: push.Payload})
+	require.NoError(t, err)
+	require.ErrorContains(t, set.Prepare(t.Context(), &push), ".User.Unread needs a job with a user")
+	require.NoError(t, errors.Join(set.Prepare(ctx, &sms), set.Prepare(ctx, &push)))
+	require.JSONEq(t, `{"text":"7","apns":{"aps":{"badge":7}}}`, string(push.Payload))
+	require.Equal(t, 1, counts)
+}
+
+func TestFilesListsTheChannelsInTheDefaultLanguage(t *testing.T) {
+	t.Parallel()
+	set := load(t, "a/sms.tmpl", "t", "a/sms.de.tmpl", "t", "a/push.ios.tmpl", "t", "a/email.de.tmpl", "t", "b/sms.de.tmpl", "t", "layout.tmpl", "")
+	require.Equal(t, map[string][]string{"a": {"push.ios", "sms"}, "b": nil}, sample.Files(set))
 }

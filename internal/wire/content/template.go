@@ -45,6 +45,24 @@ func Warn(ctx context.Context, text string) {
 	}
 }
 
+// ErrNoInbox means that the job that is being prepared has no user whose unread items could be counted.
+var ErrNoInbox = errors.New("the job has no inbox")
+
+type unreadKey struct{}
+
+// WithUnread returns a context in which templates get .User.Unread from count. They call it only if they need it.
+func WithUnread(ctx context.Context, count func() (int, error)) context.Context {
+	return context.WithValue(ctx, unreadKey{}, count)
+}
+
+// Unread returns the function that [WithUnread] was given, or one that returns ErrNoInbox.
+func Unread(ctx context.Context) func() (int, error) {
+	if count, ok := ctx.Value(unreadKey{}).(func() (int, error)); ok {
+		return count
+	}
+	return func() (int, error) { return 0, ErrNoInbox }
+}
+
 // WithTemplate returns a copy of the JSON object others with TemplateMember. Its value is the JSON object reference, plus the
 // user that templates see as .User.
 func WithTemplate(others, reference []byte, userID, userName string) []byte {
