@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/sender"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/postgres/listen"
@@ -86,7 +87,11 @@ type ClientConfig struct {
 	ReportEvents bool
 	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
 	TenantWebhooks *TenantWebhooks
+
+	clientAttachment //nolint:unused // package core calls its method
 }
+
+type clientAttachment = core.Attachment[ClientConfig] //nolint:unused // see the field
 
 // Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It does not need to be
 // closed. It opens no connections outside its pools, except as [Client.Wake] describes.
@@ -133,6 +138,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
 	}
+	core.Reattach(&cfg)
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts)
 	cfg.OnAmbiguous = cmp.Or(cfg.OnAmbiguous, AmbiguousRetry)

@@ -305,6 +305,10 @@ func checkRecipient(field string, channel Channel, recipient string) error {
 func (c *Client) validate(n Notification) error {
 	if check := c.cfg.Payloads[n.Channel]; check != nil {
 		if err := check(n.Payload); err != nil {
+			// A validator that does not know templates would blame a member that rendering adds.
+			if content.IsTemplate(n.Payload) && !strings.Contains(err.Error(), "template") {
+				return invalid("Payload", "names a template, but the client has none; call templates.Set.Attach before NewClient")
+			}
 			return asInvalid("Payload", err)
 		}
 	}

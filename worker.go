@@ -380,7 +380,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 	}
 	cfg.Tenants = &tenant.Limits{Store: w.store, Pool: own}
 	if w.cfg.Prepare != nil {
-		cfg.Prepare, cfg.NeedsPrepare = w.prepare, core.PreparerOf(&w.cfg).Applies
+		cfg.Prepare, cfg.NeedsPrepare = w.prepare, core.RecordOf(&w.cfg).NeedsPrepare
 	}
 	w.hooks = &resolve.Check{
 		Store: w.store, Pool: own, Logger: w.log, Hook: w.resolve, StartedAt: time.Now(),

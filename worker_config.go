@@ -171,12 +171,12 @@ type WorkerConfig struct {
 	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
 	clock     *timing.Clock // nil except in tests
 	testOptions
-	usersHook //nolint:unused // core.PreparerOf calls its method
+	workerAttachment //nolint:unused // package core calls its method
 }
 
 type (
-	testOptions = testmode.Slot
-	usersHook   = core.Slot[*Delivery] //nolint:unused // see the field
+	testOptions      = testmode.Slot
+	workerAttachment = core.Attachment[WorkerConfig] //nolint:unused // see the field
 )
 
 // DatabaseHints controls the ctid fast path, in which a worker finds its claimed rows by their physical location. It
@@ -230,12 +230,7 @@ const maxBatch = 10_000
 func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
-	if p := core.PreparerOf(&cfg); p.Wrap != nil {
-		if cfg.Prepare != nil {
-			p.Applies = nil // the application's hook sees every job
-		}
-		cfg.Prepare, p.Wrap = p.Wrap(cfg.Prepare), nil
-	}
+	core.Reattach(&cfg)
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = 10
 		if cfg.BatchSize > 0 {
@@ -308,7 +303,7 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("Schema", schemaRule)
 	}
 	switch {
-	case core.PreparerOf(cfg).Repeated:
+	case core.RecordOf(cfg).Calls > 1:
 		return invalid("Resolve", "must be set by only one call of users.Client.Attach, which covers all tenants")
 	case cfg.Concurrency > 10_000:
 		return invalid("Concurrency", "must be between 1 and 10,000")

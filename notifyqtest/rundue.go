@@ -123,11 +123,12 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 	for channel := range cfg.Providers {
 		channels = append(channels, string(channel))
 	}
+	core.Reattach(&cfg) // as NewWorker does
 	var hooks store.Hooks
 	if cfg.Resolve != nil {
 		hooks |= store.HookResolve
 	}
-	if cfg.Prepare != nil || core.PreparerOf(&cfg).Wrap != nil {
+	if cfg.Prepare != nil {
 		hooks |= store.HookPrepare
 	}
 	ticker := time.NewTicker(pollEvery)

@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -120,8 +121,11 @@ func (s *Set) current() (*library, error) {
 }
 
 // Attach makes a client refuse a job whose template, file or variable is missing. This covers every channel, fallbacks and
-// digest items. The validators in cfg then see rendered payloads, so set them first. Do not replace cfg.Validate afterwards.
-func (s *Set) Attach(cfg *notifyq.ClientConfig) {
+// digest items. Call it before NewClient. The validators in cfg then see rendered payloads, whether they are set before or after.
+func (s *Set) Attach(cfg *notifyq.ClientConfig) { core.Attach(cfg, s.wrapValidators) }
+
+// wrapValidators can be repeated, because the inner wrappers then see a payload that is already rendered.
+func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 	payloads, validate := cfg.Payloads, cfg.Validate
 	cfg.Payloads = maps.Clone(payloads)
 	for channel, check := range payloads {

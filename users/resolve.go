@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -27,22 +28,43 @@ const unknownUser = "unknown_user"
 // Attach makes a worker apply users' current addresses, time zones and preferences, in all tenants. It also applies
 // Via.UnlessRead and renders Config.Templates. It sets cfg.Client if that is nil.
 //
-// Call it once for a worker, after setting the application's Resolve hook, which then runs after this package's. The application's
-// Prepare hook runs before rendering.
+// Call it once for a worker, before NewWorker. The application's hooks may be set before or after. Its Resolve hook runs after this
+// package's, and its Prepare hook runs before rendering.
 func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker := *c
 	worker.tx, worker.sqlTx, worker.broken = nil, nil, nil
-	cfg.Client = cmp.Or(cfg.Client, c.root)
-	resolve, h := cfg.Resolve, &hooks{c: &worker}
+	h := &hooks{c: &worker}
 	h.cache.Store(new(cachedCategories))
-	cfg.Resolve = func(ctx context.Context, targets []*notifyq.Target) error {
-		if err := h.resolve(ctx, targets); err != nil || resolve == nil {
-			return err
-		}
-		return resolve(ctx, targets)
+	core.Attach(cfg, h.wrap)
+}
+
+func (h *hooks) wrap(cfg *notifyq.WorkerConfig) {
+	cfg.Client = cmp.Or(cfg.Client, h.c.root)
+	cfg.Resolve = around(h, h.resolve, cfg.Resolve, nil)
+	if cfg.Prepare == nil || reflect.ValueOf(cfg.Prepare).Pointer() == reflect.ValueOf(h.prepare).Pointer() {
+		cfg.Prepare, core.RecordOf(cfg).NeedsPrepare = h.prepare, h.needsPrepare
+	} else { // the application's hook sees every job
+		cfg.Prepare, core.RecordOf(cfg).NeedsPrepare = around(h, h.screen, cfg.Prepare, h.render), nil
 	}
-	p := core.PreparerOf(cfg)
-	*p = core.Preparer[*notifyq.Delivery]{Wrap: h.wrapPrepare, Applies: h.needsPrepare, Repeated: p.Wrap != nil}
+}
+
+// around returns a hook that runs before, own and after, each of which may be nil. Inside another hook of h, it runs only own.
+func around[T any](h *hooks, before, own, after func(context.Context, T) error) func(context.Context, T) error {
+	return func(ctx context.Context, v T) error {
+		steps := []func(context.Context, T) error{own}
+		if ctx.Value(h) == nil {
+			ctx, steps = context.WithValue(ctx, h, true), append(steps[:0], before, own, after)
+		}
+		for _, step := range steps {
+			if step == nil {
+				continue
+			}
+			if err := step(ctx, v); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 }
 
 // hooks is the state of one worker's hooks.
@@ -94,25 +116,25 @@ func (h *hooks) needsPrepare(j *store.Claimed) bool {
 		j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel))
 }
 
-type prepareHook = func(context.Context, *notifyq.Delivery) error
+// prepare is the Prepare hook of a worker whose application has none.
+func (h *hooks) prepare(ctx context.Context, d *notifyq.Delivery) error {
+	return around(h, h.screen, nil, h.render)(ctx, d)
+}
 
-func (h *hooks) wrapPrepare(own prepareHook) prepareHook {
-	steps := []prepareHook{h.skipRead}
-	if own != nil {
-		steps = append(steps, own)
-	}
+// screen has the steps that come before the application's Prepare hook.
+func (h *hooks) screen(ctx context.Context, d *notifyq.Delivery) error {
+	return h.skipRead(ctx, d)
+}
+
+// render has the steps that come after the application's Prepare hook.
+func (h *hooks) render(ctx context.Context, d *notifyq.Delivery) error {
 	if set := h.c.cfg.Templates; set != nil {
-		steps = append(steps, set.Prepare)
-	}
-	return func(ctx context.Context, d *notifyq.Delivery) error {
-		for _, step := range steps {
-			if err := step(ctx, d); err != nil {
-				return err
-			}
+		if err := set.Prepare(ctx, d); err != nil {
+			return err
 		}
-		keepSubscription(d)
-		return nil
 	}
+	keepSubscription(d)
+	return nil
 }
 
 // keepSubscription gives a digest for a browser the subscription of its items, without which it cannot be sent.

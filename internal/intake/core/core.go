@@ -38,20 +38,41 @@ type Parts struct {
 // Of returns a client's parts. The root package sets it during initialization.
 var Of func(client Client) Parts
 
-// Preparer is the part of a worker's Prepare hook that package users adds. D is *notifyq.Delivery.
-type Preparer[D any] struct {
-	// Wrap returns the whole hook. own is the application's, which may be nil.
-	Wrap func(own func(context.Context, D) error) func(context.Context, D) error
-	// Applies reports whether a job needs the hook if the application has none. It is called after Resolve, and must not block.
-	Applies func(*store.Claimed) bool
-	// Repeated is true if it has replaced another Preparer, whose templates would be lost.
-	Repeated bool
+// Attachment records that an Attach method has wrapped the hooks of a configuration C. It is embedded in notifyq.ClientConfig and
+// notifyq.WorkerConfig under an unexported name, and adds no exported field or method to them.
+type Attachment[C any] struct{ record Record[C] }
+
+// Record is the content of an [Attachment].
+type Record[C any] struct {
+	wrap func(*C)
+	// Calls counts the calls of Attach.
+	Calls int
+	// NeedsPrepare selects the jobs for a worker's Prepare hook, or is nil for all. It is called after Resolve, and must not block.
+	NeedsPrepare func(*store.Claimed) bool
 }
 
-// Slot is embedded in notifyq.WorkerConfig. It exports no field or method, so it is invisible to users.
-type Slot[D any] struct{ preparer Preparer[D] }
+func (a *Attachment[C]) attached() *Record[C] { return &a.record }
 
-func (s *Slot[D]) slot() *Preparer[D] { return &s.preparer }
+// Config is a pointer to a configuration that embeds an [Attachment].
+type Config[C any] interface {
+	*C
+	attached() *Record[C]
+}
 
-// PreparerOf returns the Preparer in a *notifyq.WorkerConfig. Its fields are nil until package users sets them.
-func PreparerOf[D any](cfg interface{ slot() *Preparer[D] }) *Preparer[D] { return cfg.slot() }
+// RecordOf returns the record in cfg.
+func RecordOf[C any, P Config[C]](cfg P) *Record[C] { return cfg.attached() }
+
+// Attach calls wrap, which wraps the hooks in cfg. The constructor calls it again through [Reattach], because the application may
+// have assigned a hook since. A hook that is wrapped twice must therefore do its work once.
+func Attach[C any, P Config[C]](cfg P, wrap func(*C)) {
+	r := cfg.attached()
+	r.wrap, r.Calls = wrap, r.Calls+1
+	wrap(cfg)
+}
+
+// Reattach repeats the last [Attach], if there was one.
+func Reattach[C any, P Config[C]](cfg P) {
+	if wrap := cfg.attached().wrap; wrap != nil {
+		wrap(cfg)
+	}
+}
