@@ -122,7 +122,8 @@ type Client struct {
 	packer *content.Packer
 	keys   *keyring.Ring // nil without TenantWebhooks
 
-	registrations *atomic.Int32 // running calls of Register
+	registrations *atomic.Int32                                                          // running calls of Register
+	missingFiles  *atomic.Pointer[func(context.Context) ([]diagnose.MissingFile, error)] // set by package users
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
@@ -175,6 +176,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
+	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]diagnose.MissingFile, error)])
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{

@@ -106,7 +106,7 @@ func init() {
 		return core.Parts{
 			Store: c.store, Log: c.log, Scoped: c.tenant != nil, DatabaseError: databaseError, CheckText: checkText, CheckName: checkName,
 			CheckChannel: func(field, name string) error { return checkChannel(field, Channel(name)) },
-			ReportEvents: c.cfg.ReportEvents, Canonicals: c.suppressionAddresses, Hooked: c.hooked,
+			ReportEvents: c.cfg.ReportEvents, Canonicals: c.suppressionAddresses, Hooked: c.hooked, MissingFiles: c.missingFiles,
 			Wake:      func(ctx context.Context) { c.wakers.wake(ctx); c.relays.wake(ctx) },
 			Canonical: func(channel, recipient string) string { return c.suppressionAddress(Channel(channel), recipient) },
 		}

@@ -113,6 +113,10 @@ const (
 	ProblemUnrendered ProblemCode = "jobs_unrendered" // jobs with a template wait for a WorkerConfig.Prepare that renders them
 )
 
+// ProblemTemplateMissing means that a category of package users has a Channel for which its template has no file. Only a
+// client that was given to users.New with templates reports it.
+const ProblemTemplateMissing ProblemCode = "template_missing"
+
 // Problems with the sender's reputation. They name the Tenant, and the Group or Category, whose own rate is too high. A
 // problem about the rest of a channel's reports names only the Channel.
 const (
@@ -151,6 +155,9 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	p.LagCritical = cmp.Or(p.LagCritical, 10*time.Minute)
 	p.LagWarning = min(cmp.Or(p.LagWarning, time.Minute), p.LagCritical)
 	params := diagnose.HealthParams{LagWarning: p.LagWarning, LagCritical: p.LagCritical}
+	if find := c.missingFiles.Load(); find != nil {
+		params.MissingFiles = *find
+	}
 	if c.keys != nil && c.registrations.Load() == 0 {
 		params.Own = []registration.Setting{c.keys.Setting()}
 	}

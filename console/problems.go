@@ -72,7 +72,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 		return webhookPath(p.Tenant, p.Endpoint, "")
 	}
 	switch p.Code {
-	case notifyq.ProblemUnchecked, notifyq.ProblemWritesBlocked, notifyq.ProblemReportsRejected:
+	case notifyq.ProblemUnchecked, notifyq.ProblemWritesBlocked, notifyq.ProblemReportsRejected, notifyq.ProblemTemplateMissing:
 		return ""
 	case notifyq.ProblemJobsFailed:
 		return groupURL(p.Status, p.Channel, p.JobID, p.Error)

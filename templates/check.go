@@ -263,12 +263,12 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		v.items = slices.Repeat([]*view{item}, sampleItems)
 	} else if digest {
 		reference := members{"name": quote(m.name), "locale": quote(wanted), "data": m.data}
-		payload := content.WithTemplate([]byte(`{}`), reference.encode(), m.user.ID, m.user.Name)
+		payload := content.WithTemplate([]byte(`{}`), reference.encode(), content.User{ID: m.user.ID, Name: m.user.Name})
 		rendered, err := j.digest("", slices.Repeat([]notifyq.DigestItem{{ScheduledAt: now, Payload: payload}}, sampleItems))
 		return j, rendered, err
 	}
 	rendered, excess, err := j.fit(f, v, nil, allSteps)
-	if refusal := j.refusal(f, excess); err == nil && refusal != nil {
+	if refusal := j.tooLong(f, excess); err == nil && refusal != nil {
 		j.add(note{text: refusal.Error(), refused: true})
 	}
 	return j, rendered, err

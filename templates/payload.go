@@ -56,6 +56,7 @@ type templated struct {
 	name, locale string
 	data         []byte // a JSON object, or nil
 	user         user
+	lenient      bool    // see content.User
 	kept         members // the payload's other members
 }
 
@@ -108,9 +109,11 @@ func (m *templated) parseMember(name string, value []byte) error {
 			return invalid(name, "must be a string that contains a JSON object")
 		}
 	case name == "user":
-		if json.Unmarshal(value, &m.user) != nil {
+		var u content.User
+		if json.Unmarshal(value, &u) != nil {
 			return invalid(name, "must be a JSON object with the strings id and name")
 		}
+		m.user, m.lenient = user{u.ID, u.Name}, u.Lenient
 	default:
 		return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must contain only name, locale, data, dataJSON and user"}
 	}

@@ -53,12 +53,13 @@ func (m members) withoutNoLink() members {
 // job is the state of rendering one notification or digest.
 type job struct {
 	*library
-	channel   notifyq.Channel
-	userID    string
-	zone      string
-	link      link
-	sensitive bool // it is never shortened
-	probing   bool // a digest is rendered only to find errors, so it is not shortened
+	channel      notifyq.Channel
+	userID       string
+	zone         string
+	link         link
+	sensitive    bool // it is never shortened
+	untranslated bool // it is rendered in the default language
+	probing      bool // a digest is rendered only to find errors, so it is not shortened
 
 	unread func() (int, error) // nil at scheduling
 
@@ -182,6 +183,13 @@ func parseTime(s string) (time.Time, bool) {
 		}
 	}
 	return time.Time{}, false
+}
+
+func (j *job) find(name string, channel notifyq.Channel, wanted string) (*file, error) {
+	if j.untranslated {
+		wanted = ""
+	}
+	return j.library.find(name, channel, wanted)
 }
 
 func (j *job) single(payload []byte, scheduledAt time.Time) (members, error) {

@@ -18,6 +18,7 @@ import (
 type checked struct {
 	rendered  members
 	needsLink bool        // the job or its digest prints the unsubscribe link unconditionally
+	tooLong   error       // it does not fit its channel
 	lengths   map[int]int // of its variables, if it was shortened
 }
 
@@ -50,7 +51,11 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 			whole, err = j.digest("", []notifyq.DigestItem{item, item})
 			j.probing = false
 		}
-		return alone, whole, cmp.Or(err, j.refusal(f, cmp.Or(excess, j.cutSubject)))
+		result.tooLong = cmp.Or(result.tooLong, j.tooLong(f, cmp.Or(excess, j.cutSubject)))
+		if i := slices.IndexFunc(j.notes, func(n note) bool { return n.refused }); err == nil && i >= 0 {
+			err = errors.New(j.notes[i].text)
+		}
+		return alone, whole, err
 	}
 	alone, whole, err := try()
 	result.rendered, result.needsLink = alone, j.usedLink && (alone.printsNoLink() || whole.printsNoLink())
@@ -69,11 +74,9 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 	return result, nil
 }
 
-// refusal returns the faults that stop a job only at scheduling.
-func (j *job) refusal(f *file, excess *size.Excess) error {
-	switch i := slices.IndexFunc(j.notes, func(n note) bool { return n.refused }); {
-	case i >= 0:
-		return errors.New(j.notes[i].text)
+// tooLong returns nil if excess is.
+func (j *job) tooLong(f *file, excess *size.Excess) error {
+	switch {
 	case excess == nil:
 		return nil
 	case j.sensitive:

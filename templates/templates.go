@@ -138,7 +138,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 	}
 	cfg.Validate = func(n notifyq.Notification) (err error) {
 		if content.IsTemplate(n.Payload) {
-			if n.Payload, err = s.render(n, n.Category == "" && !n.Sensitive); err != nil {
+			if n.Payload, err = s.render(n, true); err != nil {
 				return err
 			}
 			if err := checkPayload(payloads[n.Channel], n.Payload); err != nil {
@@ -177,8 +177,8 @@ func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) { return s
 var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a job without a category never has; " +
 	"set a category, or print the link inside {{with .UnsubscribeURL}}")
 
-// render is Render. With refuseLink, it refuses a template that prints the unsubscribe link.
-func (s *Set) render(n notifyq.Notification, refuseLink bool) (json.RawMessage, error) {
+// render is Render. For validators, it also refuses a template that prints a link that the job can never have.
+func (s *Set) render(n notifyq.Notification, forValidators bool) (json.RawMessage, error) {
 	if !content.IsTemplate(n.Payload) {
 		return n.Payload, nil
 	}
@@ -192,8 +192,13 @@ func (s *Set) render(n notifyq.Notification, refuseLink bool) (json.RawMessage, 
 		result, err = l.check(n, m)
 	}
 	rendered := result.rendered.with(m.kept)
+	switch {
+	case result.tooLong != nil && (n.Sensitive || !m.lenient):
+		err = result.tooLong
+	case forValidators && m.lenient && cmp.Or(err, result.tooLong) != nil:
+		return standIn(m.kept), nil
 	// A kept member can replace the part that prints the link, but a digest does not keep it.
-	if refuseLink && result.needsLink && (n.Digest != nil || rendered.printsNoLink()) {
+	case forValidators && n.Category == "" && !n.Sensitive && result.needsLink && (n.Digest != nil || rendered.printsNoLink()):
 		err = errNeverLinked
 	}
 	if err != nil {
@@ -202,8 +207,17 @@ func (s *Set) render(n notifyq.Notification, refuseLink bool) (json.RawMessage, 
 	return rendered.payload(), nil
 }
 
+// standIn lets validators check the rest of a job that is accepted without a valid message.
+func standIn(kept members) json.RawMessage {
+	m := members{"subject": quote("-")}
+	if kept["body"] == nil { // an alias of text
+		m["text"] = quote("-")
+	}
+	return m.with(kept).payload()
+}
+
 // Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
-// cannot render a job, it logs the reason and returns an error that keeps the job pending without using an attempt.
+// cannot render a translation, it uses the default language. If that fails too, it logs the reason and returns an error that keeps the job pending without using an attempt.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 	notes, err := s.prepare(ctx, d)
 	if err == nil {
@@ -232,20 +246,34 @@ func (s *Set) shouldLog(reason string) bool {
 }
 
 func (s *Set) prepare(ctx context.Context, d *notifyq.Delivery) ([]note, error) {
-	digest := isSummary(d)
-	if !digest && !content.IsTemplate(d.Payload) {
+	if !isSummary(d) && !content.IsTemplate(d.Payload) {
 		return nil, nil
 	}
 	l, err := s.current()
 	if err != nil {
 		return nil, err
 	}
-	j := &job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
-	j.unread = sync.OnceValues(content.Unread(ctx))
+	start := job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
+	start.unread = sync.OnceValues(content.Unread(ctx))
+	j, again := start, start
+	if err = j.prepare(d); err == nil {
+		return j.notes, nil
+	}
+	if again.untranslated = true; again.prepare(d) != nil {
+		return nil, err
+	}
+	if s.shouldLog(err.Error()) {
+		s.cfg.Logger.WarnContext(ctx, "template.translation_failed", "jobId", d.Key, "channel", d.Channel, "error", err.Error())
+	}
+	return append([]note{{text: "the default language was used, because of " + err.Error()}}, again.notes...), nil
+}
+
+// prepare leaves d unchanged if it fails.
+func (j *job) prepare(d *notifyq.Delivery) (err error) {
 	var rendered members
-	if digest {
+	if isSummary(d) {
 		if rendered, err = j.digest(d.DigestKey, d.Items); rendered == nil && err == nil {
-			d.Payload = l.translate(d)
+			d.Payload = j.translate(d)
 		}
 	} else {
 		rendered, err = j.single(d.Payload, d.FirstAttemptAt)
@@ -255,11 +283,11 @@ func (s *Set) prepare(ctx context.Context, d *notifyq.Delivery) ([]note, error) 
 	case d.Essential || d.Sensitive: // a shared layout's footer must not hold back a password reset
 		rendered = rendered.withoutNoLink()
 	default:
-		return nil, fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
+		return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
 			"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
 	}
 	if err == nil && rendered != nil {
 		d.Payload = rendered.payload()
 	}
-	return j.notes, err
+	return err
 }

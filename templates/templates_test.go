@@ -54,7 +54,7 @@ func payload(name, locale, data string, kept ...string) json.RawMessage {
 
 // userPayload returns a payload of the template "t", as package users builds it.
 func userPayload(locale, data, id, name string) json.RawMessage {
-	return content.WithTemplate([]byte(`{}`), fmt.Appendf(nil, `{"name":"t","locale":%q,"data":%s}`, locale, data), id, name)
+	return content.WithTemplate([]byte(`{}`), fmt.Appendf(nil, `{"name":"t","locale":%q,"data":%s}`, locale, data), content.User{ID: id, Name: name})
 }
 
 // send returns the payload that a provider would get.

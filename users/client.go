@@ -84,11 +84,15 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	if parts.Scoped {
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
 	}
-	return &Client{
+	c := &Client{
 		pool: pool, root: queue, queue: queue.ForTenant(""), core: parts, cfg: cfg, prefix: schema.Quote(parts.Store.Schema()) + ".",
 		sweptAt: new(atomic.Pointer[time.Time]),
 		streams: newHub(), inboxCaps: new(inboxCaps),
-	}, nil
+	}
+	if cfg.Templates != nil {
+		parts.MissingFiles.Store(new(c.missingFiles))
+	}
+	return c, nil
 }
 
 // ForTenant returns a client for a tenant's users. The same ID in two tenants names two users. If the name is invalid, or c is

@@ -73,6 +73,9 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if err := f.checkTimes(); err != nil {
 		return err
 	}
+	if err := f.payloads.check(&f.category, f.fresh); err != nil {
+		return err
+	}
 	if err := f.loadChoices(ctx); err != nil {
 		return err
 	}
@@ -189,7 +192,7 @@ func (f *fanOut) plan(a *addressee) (err error) {
 			f.planJobs(a, via)
 		case !f.n.Sensitive && f.allows(a, Inbox):
 			a.item, err = f.payloads.item(&a.User)
-			a.reached = true
+			a.reached = a.item != nil
 		}
 	}
 	return err
@@ -263,6 +266,9 @@ func (f *fanOut) result(ctx context.Context) Result {
 			r.Unreached = append(r.Unreached, id)
 		}
 		listed[id] = true
+	}
+	for _, g := range f.payloads.warnings {
+		f.c.core.Log.WarnContext(ctx, "notice.incomplete", "tenant", f.c.tenant, "category", f.n.Category, "channel", g.channel, "reason", g.reason)
 	}
 	if unknown > 0 || f.rejected > 0 {
 		f.c.core.Log.WarnContext(ctx, "notice.unreached", "tenant", f.c.tenant, "category", f.n.Category, "unknownUsers", unknown,

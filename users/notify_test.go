@@ -38,14 +38,15 @@ func TestNotifyStoresAllOrNothing(t *testing.T) {
 	a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"), person("cy", "cy@example.com"),
 		users.User{ID: "dan", Addresses: map[notifyq.Channel]string{"CHAT": "dan"}})
 	require.NoError(t, root.queue.Limits().Set(ctx, "acme", notifyq.TenantLimits{Backlog: 2}, op))
-	missing := news("a", "ann")
+	missing, late := news("a", "ann"), news("a", "ann", "dan")
 	missing.Data = nil
+	late.Extra = map[notifyq.Channel]json.RawMessage{"CHAT": []byte(`{"a":{"$contentRef":"unknown"}}`)} // refused after Ann's rows are stored
 	tx := a.begin()
 	for _, c := range []*users.Client{a.Client, a.In(tx)} {
 		_, err := c.Notify(ctx, news("a", "ann", "ben", "cy"))
 		require.ErrorIs(t, err, notifyq.ErrBacklogFull)
-		_, err = c.Notify(ctx, news("a", "ann", "dan")) // there is no chat.tmpl
-		requireInvalid(t, "Template", err)
+		_, err = c.Notify(ctx, late)
+		require.ErrorContains(t, err, "(channel CHAT)")
 		_, err = c.Notify(ctx, missing)
 		requireInvalid(t, "Template", err)
 	}

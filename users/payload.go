@@ -2,14 +2,20 @@ package users
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -29,7 +35,23 @@ type payloads struct {
 	set    *templates.Set                    // nil for plain payloads
 	share  func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
 
+	// lenient is true if check has passed. A job is then stored even if it cannot be rendered for its user.
+	lenient  bool
+	warnings []gap
+
 	shapes map[shapeKey]shape
+}
+
+// A gap is the reason why some users do not get a notice on a channel as it was meant.
+type gap struct {
+	channel notifyq.Channel
+	reason  string
+}
+
+func (p *payloads) warn(channel notifyq.Channel, reason string) {
+	if g := (gap{channel, reason}); !slices.Contains(p.warnings, g) {
+		p.warnings = append(p.warnings, g)
+	}
 }
 
 type shapeKey struct {
@@ -51,18 +73,86 @@ func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []b
 	if err != nil {
 		return nil, 0, err
 	}
-	payload = s.payload(u)
+	payload = p.payload(s, u)
 	if to.subscription != "" {
 		payload = strictjson.WithMember(payload, "subscription", []byte(to.subscription))
 	}
 	return payload, max(len(payload), s.size), nil
 }
 
-func (s shape) payload(u *User) []byte {
+func (p *payloads) payload(s shape, u *User) []byte {
 	if s.template == nil {
 		return s.extra
 	}
-	return content.WithTemplate(s.extra, s.template, u.ID, u.Name)
+	return content.WithTemplate(s.extra, s.template, content.User{ID: u.ID, Name: u.Name, Lenient: p.lenient})
+}
+
+// check finds the mistakes of a notice whatever its audience, so that no user's devices, language or name decide whether the
+// others are notified. It refuses variables with which a channel's file in the default language works for nobody.
+func (p *payloads) check(category *Category, audience []*addressee) error {
+	if p.set == nil {
+		p.dropUnserved(category, audience)
+		return nil
+	}
+	stems := sample.Files(p.set)[p.notice.Template]
+	if len(audience) == 0 || content.HasReference(p.notice.Data) { // the client's validators expand references
+		return nil
+	}
+	var missing []notifyq.Channel
+	for via, channel := range category.channels() {
+		serving := sample.Serving(stems, string(channel))
+		if len(serving) == 0 {
+			missing = append(missing, channel)
+		}
+		var digest *notifyq.Digest
+		if via.Digest > 0 && !p.notice.Sensitive {
+			digest = &notifyq.Digest{Window: via.Digest}
+		}
+		for _, stem := range serving {
+			if channel == Inbox && p.notice.Sensitive {
+				continue
+			}
+			p.lenient = true
+			if err := p.worksForSomebody(audience, channel+notifyq.Channel(stem[min(len(channel), len(stem)):]), digest); err != nil {
+				return err
+			}
+		}
+	}
+	for _, channel := range missing {
+		if p.lenient && channel != Inbox { // otherwise the notice is refused
+			p.warn(channel, fmt.Sprintf("the template %q has no file for this channel in the default language, so its jobs wait", p.notice.Template))
+		}
+	}
+	return nil
+}
+
+func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) (first error) {
+	for _, a := range append(slices.Clip(audience), &addressee{User: User{ID: "anybody", Name: "Any Body"}}) {
+		_, err := p.render(&User{ID: a.ID, Name: a.Name}, channel, digest, false)
+		if err == nil {
+			return nil
+		}
+		first = cmp.Or(first, err)
+	}
+	return first
+}
+
+// dropUnserved ignores the contacts for which a plain notice has no payload. If it has none for any job, or has misspelled the
+// channel, the notice is refused later instead.
+func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
+	spellings, serves := map[string]bool{}, false
+	for channel := range p.notice.Extra {
+		spellings[sample.Stem(string(channel))], serves = true, serves || channel != Inbox && category.via(channel) != nil
+	}
+	for _, a := range audience {
+		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool {
+			lacking := serves && category.via(c.channel) != nil && p.extra(c.channel) == nil && !spellings[sample.Stem(string(c.channel))]
+			if lacking {
+				p.warn(c.channel, "Extra has no payload for this channel, so it was skipped")
+			}
+			return lacking
+		})
+	}
 }
 
 // shape builds and checks a shape on its first use.
@@ -79,12 +169,13 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 			s.extra = []byte(`{}`)
 		}
 		s.template = p.template(u, "data", p.notice.Data)
-		if !content.HasReference(s.template) { // the client's validators check it after expanding them
-			_, err = p.render(u, channel, s, digest)
+		// The client's validators check references after expanding them.
+		if channel != Inbox && (!p.lenient || p.notice.Sensitive) && !content.HasReference(s.template) {
+			_, err = p.render(u, channel, digest, p.notice.Sensitive)
 		}
 	}
 	s.size = len(s.extra) + len(s.template)
-	if err == nil && p.share != nil && digest == nil && s.size > minSharedBytes && !content.HasReference(s.payload(u)) {
+	if err == nil && p.share != nil && digest == nil && s.size > minSharedBytes && !content.HasReference(p.payload(s, u)) {
 		// As one string, the variables are shared even if each of them is short.
 		if text := quote(string(p.notice.Data)); s.template != nil && len(text) >= minSharedBytes && len(text) <= maxDataBytes {
 			s.template = p.template(u, "dataJSON", text)
@@ -105,11 +196,52 @@ func (p *payloads) template(u *User, member string, variables []byte) []byte {
 	return fmt.Appendf(nil, `{"name":%s,"locale":%s,%q:%s}`, quote(p.notice.Template), quote(u.Locale), member, variables)
 }
 
-func (p *payloads) render(u *User, channel notifyq.Channel, s shape, digest *notifyq.Digest) ([]byte, error) {
+func (p *payloads) render(u *User, channel notifyq.Channel, digest *notifyq.Digest, sensitive bool) ([]byte, error) {
+	s := shape{extra: []byte(cmp.Or(string(p.extra(channel)), "{}")), template: p.template(u, "data", p.notice.Data)}
 	rendered, err := p.set.Render(notifyq.Notification{
-		Channel: channel, Payload: s.payload(u), TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive,
+		Channel: channel, Payload: p.payload(s, u), TimeZone: u.TimeZone, Digest: digest, Sensitive: sensitive,
 	})
 	return rendered, renamed("Template", err)
+}
+
+// renderItem gives way to the default language. It returns nil if the template fails only for this user.
+func (p *payloads) renderItem(u *User) ([]byte, error) {
+	item, err := p.render(u, Inbox, nil, false)
+	if err == nil || !p.lenient || !slices.Contains(sample.Files(p.set)[p.notice.Template], "inbox") {
+		return item, err
+	}
+	if item, _ = p.render(&User{ID: u.ID, Name: u.Name, TimeZone: u.TimeZone}, Inbox, nil, false); item != nil {
+		p.warn(Inbox, "the default language was used: "+err.Error())
+	} else {
+		p.warn(Inbox, "a user got no item: "+err.Error())
+	}
+	return item, nil
+}
+
+// channels yields each entry with its channel, and then with its fallback if it has one.
+func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
+	return func(yield func(Via, notifyq.Channel) bool) {
+		for _, via := range cat.Via {
+			if !yield(via, via.Channel) || via.Fallback != "" && !yield(via, via.Fallback) {
+				return
+			}
+		}
+	}
+}
+
+// missingFiles compares each category with the template of the same name, for the health report.
+func (c *Client) missingFiles(ctx context.Context) (missing []diagnose.MissingFile, err error) {
+	all, err := c.Categories(ctx)
+	files := sample.Files(c.cfg.Templates)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		stems, exists := files[name] // otherwise its notices name their templates
+		for _, channel := range new(all[name]).channels() {
+			if exists && len(sample.Serving(stems, string(channel))) == 0 {
+				missing = append(missing, diagnose.MissingFile{Category: name, Channel: string(channel)})
+			}
+		}
+	}
+	return missing, err
 }
 
 // extra returns the entry of Notice.Extra for a channel, or else for the nearest channel that covers it.
@@ -163,7 +295,9 @@ func (p *payloads) item(u *User) ([]byte, error) {
 	s, err := p.shape(u, Inbox, nil)
 	item, field := s.extra, "Extra[INBOX]"
 	if err == nil && p.set != nil {
-		item, err = p.render(u, Inbox, s, nil)
+		if item, err = p.renderItem(u); item == nil && err == nil {
+			return nil, nil
+		}
 		field = "Template"
 	}
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {

@@ -81,6 +81,10 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) { s.hookWaits = []hookWait{{channel: "SMS", hook: store.HookResolve}} },
 		LevelWarning, withoutAdvice, "SMS jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", "",
 	},
+	ProblemTemplateMissing: {
+		func(s *snapshot) { s.missingFiles = []MissingFile{{Category: "news", Channel: "PUSH"}} },
+		LevelWarning, operatorOnly, "The category news has the channel PUSH, but its template has no file for it in the default language.", "",
+	},
 	ProblemUnrendered: {
 		func(s *snapshot) { s.hookWaits = []hookWait{{channel: "SMS", hook: store.HookPrepare, missing: true}} },
 		LevelCritical, withoutAdvice, "No running worker of the SMS channel can render templates.", "",

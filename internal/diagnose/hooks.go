@@ -3,6 +3,7 @@ package diagnose
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -140,7 +141,18 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 	return waits, err
 }
 
+// MissingFile is a channel of a category for which the category's template has no file in the default language.
+type MissingFile struct{ Category, Channel string }
+
 func (s *snapshot) hookProblems() (all []Problem) {
+	for _, m := range s.missingFiles[:min(len(s.missingFiles), maxLimitProblems)] {
+		base, _, _ := strings.Cut(strings.ToLower(m.Channel), ".")
+		all = append(all, Problem{
+			Code: ProblemTemplateMissing, Level: LevelWarning, Category: m.Category, Channel: m.Channel,
+			Text:   "The category " + m.Category + " has the channel " + m.Channel + ", but its template has no file for it in the default language.",
+			Advice: Advice{Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category."},
+		})
+	}
 	for _, w := range s.hookWaits {
 		p := Problem{Code: ProblemUnresolved, Level: LevelWarning, Channel: w.channel, JobID: w.job}
 		p.Text, p.Advice = w.channel+" jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", checkResolve

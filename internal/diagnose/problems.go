@@ -73,6 +73,7 @@ const (
 	ProblemPolicyUnusable   ProblemCode = "policy_unusable"
 	ProblemUnresolved       ProblemCode = "jobs_unresolved"
 	ProblemUnrendered       ProblemCode = "jobs_unrendered"
+	ProblemTemplateMissing  ProblemCode = "template_missing"
 	ProblemBounceRate       ProblemCode = "bounce_rate"
 	ProblemComplaintRate    ProblemCode = "complaint_rate"
 	ProblemReportsRejected  ProblemCode = "reports_rejected"
@@ -116,6 +117,7 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemWorkersOffline:  operatorOnly,
 	ProblemWorkersOutdated: operatorOnly,
 	ProblemSettingsDiffer:  operatorOnly,
+	ProblemTemplateMissing: operatorOnly,
 	ProblemCircuitOpen:     operatorOnly,
 	ProblemFailedOver:      operatorOnly,
 	ProblemEventsLagging:   operatorOnly,

@@ -25,6 +25,8 @@ type HealthParams struct {
 	LagWarning, LagCritical time.Duration
 	// Own holds settings of the caller that are compared even though it is not registered.
 	Own []registration.Setting
+	// MissingFiles is nil unless the caller has users and templates.
+	MissingFiles func(context.Context) ([]MissingFile, error)
 }
 
 // Health checks the queue. If no check completes, it returns an error together with a report that says so.
@@ -55,8 +57,9 @@ type snapshot struct {
 	results   []store.Results
 	rejected  []store.Rejection
 
-	processes  []store.Process // only in the operator's snapshot
-	unreadable []store.UnreadableEndpoint
+	processes    []store.Process // only in the operator's snapshot
+	missingFiles []MissingFile   // likewise
+	unreadable   []store.UnreadableEndpoint
 
 	requestsOverdue bool
 	reputations     []store.Reputation
@@ -117,6 +120,9 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		{name: "holds", load: func() (err error) { s.holds, err = r.holds(ctx); return err }},
 		{name: "redrives", load: func() (err error) { s.redrives, err = r.Store.Redrives(ctx, r.Pool, r.Tenant); return err }},
 		{name: "failures", load: func() error { return r.checkFailures(ctx, s) }},
+	}
+	if r.Tenant == nil && s.MissingFiles != nil {
+		others = append(others, healthCheck{name: "templates", load: func() (err error) { s.missingFiles, err = s.MissingFiles(ctx); return err }})
 	}
 	if r.Tenant == nil {
 		others = append(others, healthCheck{name: "events", load: func() error { return r.checkEvents(ctx, s) }})

@@ -4,7 +4,9 @@ package core
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -22,6 +24,9 @@ type Parts struct {
 	Hooked bool
 	// Wake is like the client's method, but has a context for the pool's hooks.
 	Wake func(ctx context.Context)
+
+	// MissingFiles is called by the health report, if it is set.
+	MissingFiles *atomic.Pointer[func(context.Context) ([]diagnose.MissingFile, error)]
 
 	// DatabaseError maps an error to one that is safe to log. Errors of the root package pass through.
 	DatabaseError func(what string, err error) error

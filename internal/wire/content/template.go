@@ -63,13 +63,18 @@ func Unread(ctx context.Context) func() (int, error) {
 	return func() (int, error) { return 0, ErrNoInbox }
 }
 
-// WithTemplate returns a copy of the JSON object others with TemplateMember. Its value is the JSON object reference, plus the
-// user that templates see as .User.
-func WithTemplate(others, reference []byte, userID, userName string) []byte {
-	user, _ := json.Marshal(struct { // strings cannot fail
-		ID   string `json:"id"`
-		Name string `json:"name"`
-	}{userID, userName})
+// User is what templates see as .User.
+type User struct {
+	ID   string `json:"id"`
+	Name string `json:"name"`
+	// Lenient means that Notify has checked the variables. Scheduling then accepts the job even if it cannot be rendered for
+	// this user, so that the notice reaches the others.
+	Lenient bool `json:"lenient,omitempty"`
+}
+
+// WithTemplate returns a copy of the JSON object others with TemplateMember. Its value is the JSON object reference, plus u.
+func WithTemplate(others, reference []byte, u User) []byte {
+	user, _ := json.Marshal(u) // strings cannot fail
 	return strictjson.WithMember(others, TemplateMember, strictjson.WithMember(reference, "user", user))
 }
 

@@ -1,0 +1,133 @@
+package users_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/twilio"
+	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
+)
+
+// withFiles gives the app the template "news" with other files, and a client that validates them. It returns the log.
+func (a *app) withFiles(files map[string]string) *bytes.Buffer {
+	a.t.Helper()
+	fsys, log := fstest.MapFS{}, new(bytes.Buffer)
+	for name, source := range files {
+		fsys["news/"+name+".tmpl"] = &fstest.MapFile{Data: []byte(source)}
+	}
+	set, err := templates.New(templates.Config{FS: fsys, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(a.t, err)
+	cfg := notifyq.ClientConfig{
+		Schema: a.db.Schema, Logger: slog.New(slog.NewTextHandler(log, nil)), Payloads: map[notifyq.Channel]func(json.RawMessage) error{sms: twilio.Check},
+	}
+	set.Attach(&cfg)
+	a.queue, err = notifyq.NewClient(a.pool, cfg)
+	require.NoError(a.t, err)
+	a.Client, err = users.New(a.pool, a.queue, users.Config{Templates: set})
+	require.NoError(a.t, err)
+	a.worker = notifyq.WorkerConfig{Schema: a.db.Schema, Providers: a.worker.Providers, Logger: slog.New(slog.DiscardHandler)}
+	a.Attach(&a.worker)
+	return log
+}
+
+func TestAMissingFileHoldsBackOnlyItsChannel(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push})
+	log := a.withFiles(map[string]string{"sms": "{{.Data.text}}"})
+	missing := func() (channels []notifyq.Channel) {
+		health, err := a.queue.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
+		require.NoError(t, err)
+		for _, p := range health.Problems {
+			if p.Code == notifyq.ProblemTemplateMissing && p.Category == "news" {
+				channels = append(channels, p.Channel)
+			}
+		}
+		return channels
+	}
+	require.Equal(t, []notifyq.Channel{push}, missing(), "nobody has a device yet")
+
+	a.put(person("ann", "+12025550123"), person("ben"))
+	a.addDevice("ben", "token")
+	require.Len(t, a.notify(news("a", "ann", "ben")).Jobs, 2)
+	require.Contains(t, log.String(), "notice.incomplete")
+	require.Equal(t, []string{"+12025550123 a"}, a.run(0))
+
+	a.withFiles(map[string]string{"sms": "{{.Data.text}}", "push": "{{.Data.text}}"})
+	require.Equal(t, []string{"token a"}, a.run(patience))
+	require.Empty(t, missing())
+
+	a.withFiles(map[string]string{"email": "for another category"})
+	_, err := a.Notify(t.Context(), news("b", "ann"))
+	require.ErrorContains(t, err, "has no file sms.tmpl", "no channel could ever be sent")
+}
+
+func TestAStaleTranslationGivesWayToTheDefaultLanguage(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: users.Inbox})
+	log := a.withFiles(map[string]string{"sms": "{{.Data.text}}", "sms.de": "{{.Data.old}}", "inbox": "{{.Data.text}}", "inbox.de": "{{.Data.old}}"})
+	ben := person("ben", "+12025550124")
+	ben.Locale = "de"
+	a.put(person("ann", "+12025550123"), ben)
+	result := a.notify(news("a", "ann", "ben"))
+	require.Equal(t, []string{"+12025550123 a", "+12025550124 a"}, a.run(0))
+	require.Empty(t, a.job(result.Jobs[0]).Warning)
+	require.Regexp(t, `^the default language was used, because of news/sms.de.tmpl:1:\d+: .Data.old is missing$`, a.job(result.Jobs[1]).Warning)
+	page, err := a.Inbox(t.Context(), "ben", users.InboxParams{})
+	require.NoError(t, err)
+	require.Equal(t, "a", page.Items[0].Body)
+	require.Contains(t, log.String(), "news/inbox.de.tmpl")
+}
+
+func TestAVariableThatTheDefaultLanguageNeedsIsRefusedForEveryAudience(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms, Fallback: push})
+	a.put(person("ann", "+12025550123"), users.User{ID: "ben", Locale: "de"})
+	for _, file := range []string{"sms", "push", "push.ios"} {
+		files := map[string]string{"sms": "s", "sms.de": "s", "push": "p"}
+		files[file] = "{{.User.Name}} {{.Data.other}}"
+		a.withFiles(files)
+		for _, id := range []string{"ann", "ben"} {
+			_, err := a.Notify(t.Context(), news("a", id))
+			requireInvalid(t, "Template", err)
+			require.ErrorContains(t, err, ".Data.other is missing")
+		}
+	}
+}
+
+func TestOneUsersDataHoldsBackNobodyElse(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: users.Inbox})
+	const own = `https://a.example/{{index .Data.links .User.ID}}`
+	a.withFiles(map[string]string{"sms": own, "inbox": own})
+	a.put(person("ann", "+12025550123"), person("ben", "+12025550124"), person("eve", "+12025550125"))
+	n, long := news("a", "ann", "ben", "eve"), strings.Repeat("e", 1700)
+	n.Data = []byte(`{"links":{"ben":"b","eve":"` + long + `"}}`)
+	require.Len(t, a.notify(n).Jobs, 3)
+	require.Equal(t, []string{"+12025550124 https://a.example/b", "+12025550125 https://a.example/" + long}, a.run(0), "the provider decides")
+	require.Equal(t, 2, a.count("user_notices where content is not null"))
+}
+
+func TestAPlainNoticeSkipsAChannelWithoutAPayload(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push})
+	var err error
+	a.Client, err = users.New(a.pool, a.queue, users.Config{})
+	require.NoError(t, err)
+	a.put(person("ann", "+12025550123"), person("ben"))
+	a.addDevice("ben", "token")
+	n := users.Notice{Key: "a", Category: "news", To: []string{"ann", "ben"}, Extra: map[notifyq.Channel]json.RawMessage{sms: []byte(`{"text":"a"}`)}}
+	require.Equal(t, []string{"ben"}, a.notify(n).Unreached)
+	require.Equal(t, []string{"+12025550123 a"}, a.run(0))
+
+	n.Key, n.Extra = "b", nil
+	_, err = a.Notify(t.Context(), n)
+	requireInvalid(t, "Extra[SMS]", err)
+}
