@@ -31,7 +31,7 @@
 //	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 //		Client: client,
 //		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
-//			notifyq.ChannelEmail: {Provider: provider, Timeout: 10 * time.Minute},
+//			notifyq.ChannelEmail: {Provider: provider},
 //		},
 //	})
 //	...

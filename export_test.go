@@ -26,3 +26,14 @@ func (cfg RelayConfig) WithClock(c *timing.Clock) RelayConfig {
 	cfg.clock = c
 	return cfg
 }
+
+// TimeoutsOf returns the timeouts that NewWorker gives the providers of a channel.
+func TimeoutsOf(cfg WorkerConfig, channel Channel) (all []time.Duration, err error) {
+	if cfg, err = cfg.withDefaults(); err != nil {
+		return nil, err
+	}
+	for _, p := range cfg.Providers[channel].members() {
+		all = append(all, p.Timeout)
+	}
+	return all, cfg.validate()
+}

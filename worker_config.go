@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -28,9 +29,10 @@ import (
 // ProviderConfig configures delivery for one channel, or one provider of a [Route].
 type ProviderConfig struct {
 	Provider Provider
-	// Timeout limits one provider call. The default is 10 s. The maximum is 1 h, or the worker's Lease minus 100 ms if
-	// that is longer. The worker renews the lease of a call that may outlast it. If renewal keeps failing, the call's
-	// context is cancelled with cause [ErrLeaseLost] before another worker can claim the job.
+	// Timeout limits one provider call. A Provider can declare its default with a method "DefaultTimeout() time.Duration",
+	// as the built-in ones for SMTP and vendors do; otherwise it is 10 s. The maximum is 1 h, or the worker's Lease minus
+	// 100 ms if that is longer. The worker renews the lease of a call that may outlast it. If renewal keeps failing, the
+	// call's context is cancelled with cause [ErrLeaseLost] before another worker can claim the job.
 	Timeout time.Duration
 	// Concurrency limits this channel's concurrent calls. The default and the maximum are the worker's Concurrency.
 	Concurrency int
@@ -43,7 +45,7 @@ type ProviderConfig struct {
 	// apply. A Provider can also declare this with a method "Deduplicates() bool".
 	Deduplicates bool
 	// Route takes the place of Provider on a channel with several. Concurrency and RatePerSecond then limit their total, and
-	// Timeout is their default.
+	// Timeout, if set, is their default.
 	Route *Route
 	// Name identifies a provider of a Route in jobs, attempts and logs. Use the same names on all workers.
 	Name string
@@ -273,11 +275,11 @@ func (cfg *WorkerConfig) usesOutbox() bool { return cfg.RecordEvents || cfg.Tena
 func (cfg *WorkerConfig) applyProviderDefaults() {
 	cfg.Providers, cfg.byKey = maps.Clone(cfg.Providers), make(map[providerKey]ProviderConfig)
 	for channel, p := range cfg.Providers {
-		p.Timeout = cmp.Or(p.Timeout, 10*time.Second)
 		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
 		if p.Deduplicates = p.deduplicates(); p.Route != nil {
 			p.Route = p.Route.withDefaults(p)
 		}
+		p.Timeout = p.timeout() // after the route, whose providers inherit only a Timeout that was set
 		cfg.Providers[channel] = p
 		for _, m := range p.members() {
 			cfg.byKey[providerKey{string(channel), m.Name}] = m
@@ -468,7 +470,7 @@ func (r Route) withDefaults(channel ProviderConfig) *Route {
 		*list = slices.Clone(*list)
 		for i := range *list {
 			p := &(*list)[i]
-			p.Timeout = cmp.Or(p.Timeout, channel.Timeout)
+			p.Timeout = cmp.Or(p.Timeout, channel.Timeout, p.timeout())
 			p.Concurrency = min(cmp.Or(p.Concurrency, channel.Concurrency), channel.Concurrency)
 			// One provider knows nothing of the keys that another has seen.
 			p.Deduplicates = p.deduplicates() && !r.AllowDuplicates
@@ -518,6 +520,14 @@ func (p ProviderConfig) members() []ProviderConfig {
 func (p ProviderConfig) deduplicates() bool {
 	d, ok := p.Provider.(interface{ Deduplicates() bool })
 	return p.Deduplicates || (ok && d.Deduplicates())
+}
+
+// timeout keeps a provider's declaration within the range of Timeout, so that it never stops a worker from starting.
+func (p ProviderConfig) timeout() time.Duration {
+	if d := declared.Timeout(p.Provider); p.Timeout == 0 && d > 0 {
+		return min(max(d, time.Millisecond), maxTimeout)
+	}
+	return cmp.Or(p.Timeout, 10*time.Second)
 }
 
 // maxCallBatch limits the result of MaxBatch.

@@ -2,11 +2,13 @@ package metrics
 
 import (
 	"context"
+	"encoding/json"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/declared"
 )
 
 func newCallDurations() *prometheus.HistogramVec {
@@ -47,6 +49,14 @@ func (t timed) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt
 func (t timed) Deduplicates() bool {
 	d, ok := t.Provider.(interface{ Deduplicates() bool })
 	return ok && d.Deduplicates()
+}
+
+// DefaultTimeout forwards the wrapped provider's declaration.
+func (t timed) DefaultTimeout() time.Duration { return declared.Timeout(t.Provider) }
+
+// CheckPayload forwards to the wrapped provider's validator.
+func (t timed) CheckPayload(payload json.RawMessage) error {
+	return declared.CheckPayload(t.Provider, payload)
 }
 
 type timedBatches struct {

@@ -174,9 +174,8 @@ func (s *service) newWorker() (*notifyq.Worker, error) {
 		Client: s.client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {
 			Provider:      s.metrics.InstrumentProvider(notifyq.ChannelEmail, email),
-			Timeout:       10 * time.Minute, // a shorter timeout can cause duplicates
-			RatePerSecond: 14,               // your mail server's limit
-			RateShared:    true,             // for all replicas together
+			RatePerSecond: 14,   // your mail server's limit
+			RateShared:    true, // for all replicas together
 		}},
 		Concurrency:     20,
 		RateLimits:      []notifyq.RateLimit{{Max: 20, Window: time.Hour, Reserve: 5}}, // per recipient; 5 are kept for HIGH jobs

@@ -31,6 +31,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
@@ -106,6 +107,12 @@ func Check(payload json.RawMessage) error {
 	_, err := message(notifyq.Delivery{Payload: payload})
 	return err
 }
+
+// CheckPayload is [Check], for users.Open.
+func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }
+
+// DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
+func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
 // Deliver sends one message to one device. See docs/providers/fcm.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {

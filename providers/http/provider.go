@@ -92,6 +92,9 @@ func Check(payload json.RawMessage) error {
 	return nil
 }
 
+// CheckPayload is [Check], for users.Open.
+func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }
+
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s. No other cleanup is needed.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 

@@ -96,6 +96,12 @@ func Check(payload json.RawMessage) error {
 	return err
 }
 
+// CheckPayload is [Check], for users.Open.
+func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }
+
+// DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
+func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
+
 // Deliver sends one email. See docs/providers/mailgun.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	return p.client.Deliver(ctx, d)

@@ -27,6 +27,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/message"
@@ -86,6 +87,12 @@ func Check(payload json.RawMessage) error {
 	_, err := limits.Parse(payload)
 	return err
 }
+
+// CheckPayload is [Check], for users.Open.
+func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }
+
+// DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
+func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
 // CheckRecipient rejects an address that is not ASCII before the @, which Postmark does not support. Call it from
 // notifyq.ClientConfig.Validate.

@@ -26,6 +26,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/message"
@@ -81,6 +82,12 @@ func Check(payload json.RawMessage) error {
 	_, err := limits.Parse(payload)
 	return err
 }
+
+// CheckPayload is [Check], for users.Open.
+func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }
+
+// DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
+func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
 // Deliver sends one email. See docs/providers/sendgrid.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {

@@ -11,6 +11,7 @@ import (
 	"net/mail"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/wneessen/go-mail/smtp"
 
@@ -88,6 +89,12 @@ func (p *Provider) CloseIdleConnections() { p.pool.closeIdle() }
 func Check(payload json.RawMessage) error {
 	return email.CheckForSMTP(payload)
 }
+
+// CheckPayload is [Check], for users.Open.
+func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }
+
+// DefaultTimeout is the 10 minutes that RFC 5321 gives a server to confirm a message. See notifyq.ProviderConfig.
+func (*Provider) DefaultTimeout() time.Duration { return 10 * time.Minute }
 
 // String returns the server URL without credentials.
 func (p *Provider) String() string { return p.cfg.String() }

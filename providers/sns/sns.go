@@ -37,6 +37,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
@@ -122,6 +123,12 @@ func Check(payload json.RawMessage) error {
 	_, err := sms.Parse(payload, size.SNSCharacters)
 	return err
 }
+
+// CheckPayload is [Check], for users.Open.
+func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payload) }
+
+// DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
+func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
 // Deliver sends one message to one number. See docs/providers/sns.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {

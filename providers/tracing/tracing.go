@@ -11,7 +11,9 @@ package tracing
 
 import (
 	"context"
+	"encoding/json"
 	"strings"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -20,6 +22,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/declared"
 )
 
 const (
@@ -110,6 +113,14 @@ func (t *tracedBatches) DeliverBatch(ctx context.Context, batch []notifyq.Delive
 func (t *traced) Deduplicates() bool {
 	d, ok := t.provider.(interface{ Deduplicates() bool })
 	return ok && d.Deduplicates()
+}
+
+// DefaultTimeout forwards the wrapped provider's declaration.
+func (t *traced) DefaultTimeout() time.Duration { return declared.Timeout(t.provider) }
+
+// CheckPayload forwards to the wrapped provider's validator.
+func (t *traced) CheckPayload(payload json.RawMessage) error {
+	return declared.CheckPayload(t.provider, payload)
 }
 
 func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context, trace.Span) {

@@ -131,7 +131,7 @@ func checksOf(s settings.Settings, name string) (c checks) {
 
 // convertingSMS converts the numbers of jobs that were scheduled without the conversion, such as from SQL. Jobs from
 // earlier releases keep their behavior. The wrapper hides no capability, because no SMS provider batches or
-// deduplicates.
+// deduplicates, and the settings always give a timeout.
 type convertingSMS struct {
 	notifyq.Provider
 	e164 func(string) (string, error)

@@ -177,13 +177,13 @@ func TestOnlyTheUpgradeGuideMapsReleasesToCommits(t *testing.T) {
 	}
 }
 
-func TestExamplesGiveEmailOneTimeout(t *testing.T) {
+func TestExamplesLeaveEmailItsDefaultTimeout(t *testing.T) {
 	t.Parallel()
-	config := regexp.MustCompile(`ChannelEmail(?::|\] = notifyq.ProviderConfig) ?{[^{}]*Timeout: +([^,}]+)`)
+	config := regexp.MustCompile(`ChannelEmail(?::|\] = notifyq.ProviderConfig) ?{[^{}]*`)
 	examples := 0
 	for _, page := range paths(t, manualPages+`|^doc\.go$`) {
-		for _, timeout := range config.FindAllStringSubmatch(read(t, page), -1) {
-			assert.Equal(t, "10 * time.Minute", timeout[1], page)
+		for _, example := range config.FindAllString(read(t, page), -1) {
+			assert.NotContains(t, example, "Timeout:", page)
 			examples++
 		}
 	}

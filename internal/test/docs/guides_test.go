@@ -16,7 +16,7 @@ func _(cfg *notifyq.WorkerConfig) {
 	cfg.Retry = notifyq.RetryPolicy{MaxDelay: 10 * time.Minute, GiveUpAfter: 72 * time.Hour}
 
 	cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{
-		Provider: email, Timeout: 10 * time.Minute, RatePerSecond: 14, RateShared: true,
+		Provider: email, RatePerSecond: 14, RateShared: true,
 	}
 
 	cfg.LowPriorityShare = 0.1

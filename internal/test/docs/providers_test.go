@@ -25,8 +25,8 @@ func channels() {
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		Client: client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
-			notifyq.ChannelEmail: {Provider: email, Timeout: 10 * time.Minute},
-			notifyq.ChannelSMS:   {Provider: sms, Timeout: time.Minute, Concurrency: 4, RatePerSecond: 10},
+			notifyq.ChannelEmail: {Provider: email},
+			notifyq.ChannelSMS:   {Provider: sms, Concurrency: 4, RatePerSecond: 10},
 		},
 		Concurrency: 20,
 	})
@@ -116,3 +116,14 @@ var (
 
 	isBadNumber, isWrongPassword, isTimeoutAfterWrite func(error) bool
 )
+
+type logged struct{ notifyq.Provider }
+
+func (w logged) DefaultTimeout() time.Duration {
+	if p, ok := w.Provider.(interface{ DefaultTimeout() time.Duration }); ok {
+		return p.DefaultTimeout()
+	}
+	return 0 // the worker's default
+}
+
+var _ = logged.DefaultTimeout

@@ -36,7 +36,7 @@ func work() {
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		Client: client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
-			notifyq.ChannelEmail: {Provider: provider, Timeout: 10 * time.Minute},
+			notifyq.ChannelEmail: {Provider: provider},
 		},
 		RateLimits: []notifyq.RateLimit{{Max: 5, Window: time.Hour, Reserve: 2}}, // per recipient; 2 are kept for HIGH jobs
 	})
