@@ -55,6 +55,8 @@ func (c *Client) cancelJob(ctx context.Context, q store.Querier, id uuid.UUID, o
 		job, err := c.get(ctx, q, id)
 		if err == nil && job.Status == StatusCancelled && job.FallbackID != uuid.Nil {
 			err = c.cancelFallback(ctx, q, &job)
+		} else if err == nil && done && job.User != "" { // it may share the fallback of another device's job
+			err = c.store.SettleFallbacksOf(ctx, q, id)
 		}
 		switch {
 		case err != nil || done:
@@ -84,7 +86,7 @@ func (c *Client) cancelFallback(ctx context.Context, q store.Querier, primary *J
 	case fallback.Status == StatusSent, fallback.Status == StatusProcessing && fallback.FallbackStarted:
 		return ErrNotCancellable
 	}
-	_, err = c.store.Withdraw(ctx, q, []uuid.UUID{fallback.ID}, ReasonFallbackUnused)
+	_, err = c.store.Withdraw(ctx, q, []uuid.UUID{primary.ID}, ReasonFallbackUnused) // that covers all of its fallbacks
 	return err
 }
 

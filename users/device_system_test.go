@@ -157,7 +157,7 @@ func TestSystemDeadTokensAreRemoved(t *testing.T) {
 	require.Equal(t, []string{"dead [b]", "refused [b]"}, a.run(0))
 }
 
-func TestSystemOnlyTheNewestDeviceHasTheFallback(t *testing.T) {
+func TestSystemTwentyDevicesShareOneFallback(t *testing.T) {
 	t.Parallel()
 	a, ctx := newApp(t, users.Via{Channel: push, Fallback: email}), t.Context()
 	a.put(person("ann", "ann@example.com"))
@@ -173,7 +173,8 @@ func TestSystemOnlyTheNewestDeviceHasTheFallback(t *testing.T) {
 	}
 	require.ErrorIs(t, a.RemoveDevice(ctx, "ann", users.Device{Channel: push, Token: "unknown"}), notifyq.ErrNotFound)
 	calls := a.run(0)
-	require.Contains(t, calls, "ann@example.com [a]")
+	require.Len(t, calls, 19)
+	require.NotContains(t, calls, "ann@example.com [a]")
 	require.NotContains(t, calls, "t20 [a]")
 }
 

@@ -35,6 +35,7 @@ type fanOut struct {
 	payloads  payloads
 
 	jobIDs, fallbackIDs []uuid.UUID
+	sets                []*fallbackSet
 	rejected            int // contacts that the client's validators refused
 }
 
@@ -50,6 +51,7 @@ type addressee struct {
 	dueAt             time.Time
 	item              []byte // for the inbox
 	jobs              []plannedJob
+	numbered          int // jobs that have been given a key
 	reached           bool
 }
 

@@ -41,13 +41,14 @@ var op = notifyq.Operation{Actor: "test"}
 // An app is a users client with a schema, a fake provider and the template "news", which shows the variable "text".
 type app struct {
 	*users.Client
-	t        *testing.T
-	db       *dbtest.DB
-	pool     *pgxpool.Pool
-	queue    *notifyq.Client
-	provider *notifyqtest.Provider
-	worker   notifyq.WorkerConfig
-	seen     int // deliveries that run has returned
+	t         *testing.T
+	db        *dbtest.DB
+	pool      *pgxpool.Pool
+	queue     *notifyq.Client
+	provider  *notifyqtest.Provider
+	templates *templates.Set
+	worker    notifyq.WorkerConfig
+	seen      int // deliveries that run has returned
 }
 
 // newApp declares the category "news" with the given channels.
@@ -69,7 +70,7 @@ func newAppOn(t *testing.T, db *dbtest.DB, pool *pgxpool.Pool, via ...users.Via)
 		"news/sms.tmpl":      {Data: []byte(text)},
 	}})
 	require.NoError(t, err)
-	a := &app{t: t, db: db, pool: pool, provider: &notifyqtest.Provider{}}
+	a := &app{t: t, db: db, pool: pool, provider: &notifyqtest.Provider{}, templates: set}
 	a.queue, err = notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, Logger: quiet, ReportEvents: true})
 	require.NoError(t, err)
 	a.Client, err = users.New(pool, a.queue, users.Config{Templates: set, URL: "https://example.com"})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,10 +17,27 @@ import (
 
 // A plannedJob has no payload yet, so that only one batch of payloads is in memory.
 type plannedJob struct {
-	to                *addressee
-	via               *Via
-	number            int
-	contact, fallback *contact
+	to      *addressee
+	via     *Via
+	contact *contact
+	// A job with a fallback is stored first, for contacts[0] and fallbacks[0]. The other devices' jobs then join its set.
+	contacts, fallbacks []*contact
+	set                 *fallbackSet
+	isFallback          bool
+}
+
+// A fallbackSet has the jobs of a user's devices on a channel, and their fallbacks. The first of each are an ordinary pair.
+type fallbackSet struct{ primaries, fallbacks []string }
+
+// jobsFor returns the jobs to store first.
+func jobsFor(a *addressee, via *Via, contacts, fallbacks []*contact) (jobs []plannedJob) {
+	if len(contacts) > 0 && len(fallbacks) > 0 {
+		return []plannedJob{{to: a, via: via, contact: contacts[0], contacts: contacts, fallbacks: fallbacks}}
+	}
+	for _, to := range slices.Concat(contacts, fallbacks) {
+		jobs = append(jobs, plannedJob{to: a, via: via, contact: to})
+	}
+	return jobs
 }
 
 func (f *fanOut) planJobs(a *addressee, via *Via) {
@@ -41,12 +59,8 @@ func (f *fanOut) planJobs(a *addressee, via *Via) {
 	if len(contacts) == 0 && (!decided || f.allows(a, via.Fallback)) {
 		contacts, fallbacks = fallbacks, nil
 	}
-	for i, to := range contacts {
-		job := plannedJob{to: a, via: via, number: len(a.jobs), contact: to}
-		if i == 0 && len(fallbacks) > 0 { // otherwise each device would start a fallback
-			job.fallback = fallbacks[0]
-		}
-		a.jobs = append(a.jobs, job)
+	if len(contacts) > 0 {
+		a.jobs = append(a.jobs, jobsFor(a, via, contacts, fallbacks)...)
 	}
 	if last := due.Add(via.Digest + via.FallbackAfter); len(contacts) > 0 && last.After(a.dueAt) {
 		a.dueAt = last
@@ -97,36 +111,38 @@ func (f *fanOut) schedule(ctx context.Context) error {
 			return err
 		}
 		for i := range results {
-			instead, err := f.accept(waiting[i], &results[i])
+			next, err := f.accept(waiting[i], &results[i])
 			if err != nil {
 				return err
 			}
-			waiting = append(waiting, instead...)
+			waiting = append(waiting, next...)
 		}
 		waiting = waiting[len(batch):]
 	}
-	return nil
+	return f.linkSets(ctx)
 }
 
 // notification returns a job's request, and the size of its payloads with their shared strings.
 func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, err error) {
 	a, via := j.to, j.via
 	n = notifyq.Notification{
-		IdempotencyKey: jobKey(f.n.Key, a.notice, j.number), User: a.ID, Channel: j.contact.channel, Recipient: j.contact.address,
+		IdempotencyKey: jobKey(f.n.Key, a.notice, a.numbered), User: a.ID, Channel: j.contact.channel, Recipient: j.contact.address,
 		Category: f.n.Category, Group: f.n.Group, Priority: f.n.Priority, Sensitive: f.n.Sensitive,
 		Delay: via.Delay, ExpiresAt: a.expiresAt, // no TimeZone, which would still apply after the user clears theirs
 	}
+	a.numbered++
 	if !a.sendAt.IsZero() {
 		n.SendAt, n.Delay = a.sendAt.Add(via.Delay), 0
 	}
 	if via.Digest > 0 && !f.n.Sensitive {
 		n.Digest = &notifyq.Digest{Key: f.n.DigestKey, Window: via.Digest}
 	}
-	if n.Payload, size, err = f.payloads.of(&a.User, j.contact, n.Digest); err != nil || j.fallback == nil {
+	if n.Payload, size, err = f.payloads.of(&a.User, j.contact, n.Digest); err != nil || j.fallbacks == nil {
 		return n, size, err
 	}
-	payload, more, err := f.payloads.of(&a.User, j.fallback, nil)
-	n.Fallback = &notifyq.Fallback{After: via.FallbackAfter, Channel: j.fallback.channel, Recipient: j.fallback.address, Payload: payload}
+	to := j.fallbacks[0]
+	payload, more, err := f.payloads.of(&a.User, to, nil)
+	n.Fallback = &notifyq.Fallback{After: via.FallbackAfter, Channel: to.channel, Recipient: to.address, Payload: payload}
 	return n, size + more, err
 }
 
@@ -137,15 +153,11 @@ func (f *fanOut) store(ctx context.Context, batch []notifyq.Notification) ([]not
 	return f.c.queue.ScheduleManySQLTx(ctx, f.c.sqlTx, batch)
 }
 
-// accept records a job's result. If only a contact was refused, it returns the job to store instead, if any: one user's
-// address must not keep a notice from everybody else.
-func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (instead []plannedJob, err error) {
+// accept records a job's result, and returns the jobs to store next. If only a contact was refused, the others take its place:
+// one user's address must not keep a notice from everybody else.
+func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, err error) {
 	if s.Err == nil {
-		j.to.reached, f.jobIDs = true, append(f.jobIDs, s.ID)
-		if j.fallback != nil {
-			f.fallbackIDs = append(f.fallbackIDs, s.Job.FallbackID)
-		}
-		return nil, nil
+		return f.stored(j, s), nil
 	}
 	broken, ok := errors.AsType[*notifyq.InvalidError](s.Err)
 	if !ok {
@@ -154,17 +166,69 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (instead []plannedJo
 	field, inFallback := strings.CutPrefix(broken.Field, "Fallback.")
 	refused := j.contact
 	if inFallback {
-		refused = j.fallback
+		refused = j.fallbacks[0]
 	}
 	if field != "Recipient" && (!refused.device || !strings.Contains(field+broken.Rule, "subscription")) {
 		return nil, invalid(field, broken.Rule+" (channel "+string(refused.channel)+")")
 	}
-	if f.rejected++; j.fallback == nil {
+	switch f.rejected++; {
+	case j.fallbacks == nil:
 		return nil, nil
+	case inFallback:
+		return jobsFor(j.to, j.via, j.contacts, j.fallbacks[1:]), nil
 	}
-	if !inFallback {
-		j.contact = j.fallback
+	return jobsFor(j.to, j.via, j.contacts[1:], j.fallbacks), nil
+}
+
+// stored records a new job. If that has a fallback, it returns the jobs for the other devices on both channels.
+func (f *fanOut) stored(j plannedJob, s *notifyq.Scheduled) (others []plannedJob) {
+	if j.isFallback {
+		f.fallbackIDs, j.set.fallbacks = append(f.fallbackIDs, s.ID), append(j.set.fallbacks, s.ID.String())
+		return nil
 	}
-	j.fallback = nil
-	return []plannedJob{j}, nil
+	j.to.reached, f.jobIDs = true, append(f.jobIDs, s.ID)
+	if j.set != nil {
+		j.set.primaries = append(j.set.primaries, s.ID.String())
+	}
+	if j.fallbacks == nil {
+		return nil
+	}
+	f.fallbackIDs = append(f.fallbackIDs, s.Job.FallbackID)
+	if len(j.contacts) == 1 && len(j.fallbacks) == 1 {
+		return nil
+	}
+	set := &fallbackSet{[]string{s.ID.String()}, []string{s.Job.FallbackID.String()}}
+	f.sets = append(f.sets, set)
+	for i, to := range slices.Concat(j.contacts[1:], j.fallbacks[1:]) {
+		others = append(others, plannedJob{to: j.to, via: j.via, contact: to, set: set, isFallback: i >= len(j.contacts)-1})
+	}
+	return others
+}
+
+// The further fallbacks were stored as ordinary jobs. They get the primary and the deadline of the first.
+const linkSetsSQL = `
+with sets as materialized (
+    select x.primaries::uuid[], x.fallbacks::uuid[], f.fallback_after_us, q.deadline_at
+      from unnest($1::text[], $2::text[]) x (primaries, fallbacks)
+     cross join lateral (select f.fallback_after_us from @notifications f where f.id = (x.fallbacks::uuid[])[1] offset 0) f
+     cross join lateral (select q.deadline_at from @notification_queue q where q.id = (x.fallbacks::uuid[])[1] offset 0) q
+), primaries as (
+    update @notifications n set shared_fallbacks = s.fallbacks from sets s where n.id = any(s.primaries)
+), fallbacks as (
+    update @notifications n set shared_primaries = s.primaries, fallback_for = s.primaries[1], fallback_after_us = s.fallback_after_us
+      from sets s where n.id = any(s.fallbacks)
+)
+update @notification_queue q set next_attempt_at = s.deadline_at, deadline_at = s.deadline_at, waits_for = 'fallback'
+  from sets s where q.id = any(s.fallbacks[2:])`
+
+// linkSets tells the SQL function decide_fallbacks which jobs belong together.
+func (f *fanOut) linkSets(ctx context.Context) error {
+	if f.sets == nil {
+		return nil
+	}
+	var rows columns
+	for _, s := range f.sets {
+		rows.add("{"+strings.Join(s.primaries, ",")+"}", "{"+strings.Join(s.fallbacks, ",")+"}")
+	}
+	return f.c.exec(ctx, f.q, linkSetsSQL, rows.args()...)
 }

@@ -189,12 +189,16 @@ func (s *jobState) withFallback(c Cause) Cause {
 	case s.relatedMayBeSent() && (!parked(job) || undelivered(job)):
 		c.Advice = s.checkRelated()
 		return c.prefixed(subject + "has not been sent yet.")
+	case f.Reason == reasonFallbackUnused && job.SharedFallback != uuid.Nil:
+		return c.prefixed(subject + "was not used." + sharedUnused)
 	case f.Reason == reasonFallbackUnused && refusedForOptOut(job):
 		c.Advice = Advice{Do: "Send the notification again only if the recipient asks for it."}
 		return c.prefixed(subject + "was not sent, because the recipient may have opted out.")
 	}
 	return c
 }
+
+const sharedUnused = " A message that is sent, cancelled or opted out of on any of the user's devices stops the fallback."
 
 // refusedForOptOut is for a primary whose fallback ended unused. After a plain failure, only an opt-out does that.
 func refusedForOptOut(primary *store.Job) bool {
@@ -219,6 +223,9 @@ func (s *jobState) withPrimary(c Cause) Cause {
 	case job.FallbackStarted && s.relatedIs(store.RequestUnknown): // its own advice applies
 	case job.FallbackStarted: // it stands for the request
 		return c.prefixed(s.fallbackFor() + ".")
+	case unused && p.SharedFallback != uuid.Nil:
+		c.Advice = Advice{}
+		return c.prefixed(s.fallbackFor() + ", which " + progress + "." + sharedUnused)
 	case unused && (refusedForOptOut(p) || p.Reason == store.ReasonSuppressed):
 		progress, c.Advice = "was not sent because its recipient may have opted out", s.checkRelated()
 	case unused && p.Reason == store.ReasonUnreachable && p.ErrorCode != "":
@@ -255,6 +262,8 @@ func describeFallback(s *jobState) Cause {
 		until := lastChance(job)
 		text += ", which " + s.relatedProgress() + ". It is sent only if that message is reported undelivered by "
 		return Cause{Text: text + formatTime(until) + ".", Until: until}
+	case p != nil && p.SharedFallback != uuid.Nil && p.Status > store.StatusProcessing:
+		return s.untilNextAttempt(text + ", which " + s.relatedProgress() + ". It waits for the jobs of the user's other devices, and is checked again at")
 	case s.primaryIs(store.StatusProcessing) && (s.due() || job.Updated.After(job.Created)):
 		return Cause{Text: text + ", whose attempt is in progress. It is sent if that attempt fails."}
 	case s.due():

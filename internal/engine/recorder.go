@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -109,8 +110,8 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		}
 		b.Webhooks = b.Webhooks || o.mayHaveWebhooks(now)
 		location := o.job.location()
-		if o.job.FallbackID != uuid.Nil {
-			b.Fallbacks, location = append(b.Fallbacks, o.job.FallbackID), store.RowLocation{}
+		if fallback := cmp.Or(o.job.FallbackID, o.job.SharedFallback); fallback != uuid.Nil {
+			b.Fallbacks, location = append(b.Fallbacks, fallback), store.RowLocation{}
 		}
 		switch o.kind {
 		case sent:

@@ -109,13 +109,16 @@ type FallbackVerdict struct {
 	MayStart  bool
 	Displaces bool // starting it cancels its primary
 
-	Primary Primary // set only by DecideFallbacks
+	// Only DecideFallbacks sets these. Of several primaries, Primary is an untried one if possible, and otherwise an unfinished one.
+	Primary   Primary
+	Primaries []Claimed
 }
 
 // Primary describes a fallback's primary for the pre-send gate.
 type Primary struct {
 	Claimed // only the ID, the tenant, the channel, the recipient and the payload
 
+	queued   bool
 	WaitsFor string
 	// Untried is true if it has had no call before the deadline, and no pause or open circuit stops its channel.
 	Untried  bool
@@ -130,7 +133,7 @@ type Primary struct {
 var primariesSQL = register(`
 select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
        (select b.body from (select `+claimedPayloadSQL+`) b (body) where strpos(b.body::text, '"subscription"') > 0),
-       coalesce(q.waits_for, ''),
+       q.id is not null, coalesce(q.waits_for, ''),
        coalesce(q.last_error is null and q.attempt_count = q.status and coalesce(q.locked_at > f.deadline, true)
                 and coalesce(q.expires_at > statement_timestamp(), true) and not exists (
                     select from @channel_states c where c.channel = n.channel and num_nonnulls(c.paused_at, c.doubted_at) > 0 offset 0), false),
@@ -140,8 +143,8 @@ select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
   join @notifications own on own.id = any(array[x.id])
  cross join lateral (select case when own.fallback_after_us is null then coalesce(f.refunded_until, f.next_attempt_at) else f.deadline_at end as deadline
                        from @notification_queue f where f.id = x.id offset 0) f
-  join @notifications n on n.id = any(array[own.fallback_for])
-  left join @notification_queue q on q.id = any(array[own.fallback_for])`,
+  join @notifications n on n.id = any(coalesce(own.shared_primaries, array[own.fallback_for]))
+  left join @notification_queue q on q.id = any(array[n.id])`,
 	"{due_in}", microsUntil("q.next_attempt_at"), "{expires_in}", microsUntil("q.expires_at"), "{lateness}", microsUntil("f.deadline"),
 	"{scheduled}", microsUntil("greatest(own.scheduled_at, own.created_at)"))
 
@@ -152,7 +155,7 @@ func microsUntil(column string) string {
 
 func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, p Primary, err error) {
 	var dueIn, expiresIn, lateness, after int64
-	err = row.Scan(&fallback, &p.ID, &p.Tenant, &p.Channel, &p.Recipient, &p.RecipientKey, &p.Payload, &p.WaitsFor, &p.Untried, &p.Served,
+	err = row.Scan(&fallback, &p.ID, &p.Tenant, &p.Channel, &p.Recipient, &p.RecipientKey, &p.Payload, &p.queued, &p.WaitsFor, &p.Untried, &p.Served,
 		&dueIn, &expiresIn, &lateness, &after)
 	p.DueIn, p.ExpiresIn, p.Lateness, p.After = fromMicros(dueIn), fromMicros(expiresIn), fromMicros(lateness), fromMicros(after)
 	return fallback, p, err
@@ -179,7 +182,10 @@ func (s *Store) DecideFallbacks(ctx context.Context, pool *pgxpool.Pool, claimed
 		each(b, s.sql(primariesSQL), []any{uuids(claimed)}, func(row pgx.CollectableRow) (err error) {
 			id, primary, err := scanPrimary(row)
 			v := verdicts[id]
-			v.Primary = primary
+			if v.Primaries == nil || primary.queued && !v.Primary.queued || primary.Untried && !v.Primary.Untried {
+				v.Primary = primary
+			}
+			v.Primaries = append(v.Primaries, primary.Claimed)
 			verdicts[id] = v
 			return err
 		})
@@ -224,7 +230,9 @@ update @notification_queue q
    set next_attempt_at = least(q.next_attempt_at, m.deadline), deadline_at = case when m.deadline is not null then least(q.deadline_at, m.deadline) end
   from moved m where q.id = any(array[m.id]) and q.deadline_at is not null`)
 
-var fallbacksOfSQL = register(`select n.fallback_id from @notifications n where n.id = any($1::uuid[]) and n.fallback_id is not null`)
+var fallbacksOfSQL = register(`
+select unnest(coalesce(n.shared_fallbacks, array[n.fallback_id])) from @notifications n
+ where n.id = any($1::uuid[]) and num_nonnulls(n.fallback_id, n.shared_fallbacks) > 0`)
 
 func (s *Store) fallbacksOf(ctx context.Context, q Querier, jobs []uuid.UUID) ([]uuid.UUID, error) {
 	if len(jobs) == 0 {
@@ -247,7 +255,7 @@ const wakeFallbacksSQL = `woken as (
     update @notification_queue q
        set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp(), waits_for = null
       from gone join @notifications n on n.id = any(array[gone.id])
-     where q.id = any(array[n.fallback_id]) and q.waits_for = '` + WaitsForFallback + `'
+     where q.id = any(coalesce(n.shared_fallbacks, array[n.fallback_id])) and q.waits_for = '` + WaitsForFallback + `'
 )`
 
 // A primary's fingerprint covers its fallback's recipient and payload.

@@ -40,6 +40,8 @@ type Options struct {
 	// Only the SQL functions for fallbacks write these.
 	FallbackStarted         bool
 	FallbackID, FallbackFor uuid.UUID
+	// SharedFallback is the first fallback of a job whose user has several devices; package users writes it.
+	SharedFallback uuid.UUID
 
 	Withdrawn string // the reason of a cancellation that found the job already failed; only cancel_jobs writes it
 }
@@ -61,6 +63,7 @@ var jobOptions = []jobOption{
 	readOnlyOption("withdrawn", parseText, func(o *Options) *string { return &o.Withdrawn }),
 	textOption("user_id", func(o *Options) *string { return &o.User }),
 	boolOption("templated", func(o *Options) *bool { return &o.Templated }),
+	readOnlyOption("shared_fallbacks[1]", uuid.Parse, func(o *Options) *uuid.UUID { return &o.SharedFallback }),
 }
 
 // commonOptions is the number of leading jobOptions that campaigns set. optionsSQL omits the rest if they are all NULL.

@@ -13,7 +13,7 @@ import (
 var everyOption = Options{
 	Group: "news", Category: "offers", TimeZone: "Europe/Berlin", Sensitive: true,
 	DigestKey: "comments", DigestWindow: 90 * time.Second, DigestID: uuid.UUID{1}, DigestSize: 7,
-	FallbackStarted: true, FallbackID: uuid.UUID{2}, FallbackFor: uuid.UUID{3}, Withdrawn: "replaced",
+	FallbackStarted: true, FallbackID: uuid.UUID{2}, FallbackFor: uuid.UUID{3}, SharedFallback: uuid.UUID{5}, Withdrawn: "replaced",
 	User: "ann", Templated: true,
 }
 
@@ -35,8 +35,9 @@ func TestOptionsSurviveInsertReadAndClaim(t *testing.T) {
 		// Other statements write the read-only options.
 		b.exec(`update @notifications set fallback_state = case when $1 then 'started' end, fallback_id = nullif($2::uuid, $5::uuid),
 			fallback_for = nullif($3::uuid, $5::uuid), digest_id = nullif($4::uuid, $5::uuid), withdrawn = nullif($6, ''),
+			shared_fallbacks = nullif(array[$7::uuid], array[$5::uuid]),
 			on_ambiguous = on_ambiguous & 7`,
-			want.FallbackStarted, want.FallbackID, want.FallbackFor, want.DigestID, uuid.Nil, want.Withdrawn)
+			want.FallbackStarted, want.FallbackID, want.FallbackFor, want.DigestID, uuid.Nil, want.Withdrawn, want.SharedFallback)
 		b.exec(`update @notification_queue set next_attempt_at = now()`)
 
 		read, err := b.store.Jobs(t.Context(), b.Pool, nil, id)

@@ -228,7 +228,7 @@ type ReportedJob struct {
 
 var lockReportedJobsSQL = register(`
 select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''), coalesce(n.category, ''), coalesce(n.user_id, ''),
-       n.recipient, n.recipient_key, n.sensitive is true, n.erased_at is not null, n.fallback_id is not null,
+       n.recipient, n.recipient_key, n.sensitive is true, n.erased_at is not null, num_nonnulls(n.fallback_id, n.shared_fallbacks) > 0,
        coalesce(n.delivery_state, ''),
        n.moved_at is not null and exists (select from @notification_attempts a where a.id = n.id and a.started_at < n.moved_at offset 0),
        coalesce((select o.provider_id from @notification_outcomes o where o.id = n.id and n.moved_at is not null), '')

@@ -39,7 +39,9 @@ const requestSQL = `
             j.private_reason is true and not j.sent as private_reason,
             j.status = {cancelled} and not j.sent as cancelled, j.private_reason is not null as by_operator
        from (select coalesce((select p.id from @notifications p where p.id = g.fallback_for), g.id) as id,
-                    coalesce(g.digest_id, g.fallback_id, g.id) as partner
+                    coalesce(g.digest_id, g.fallback_id, g.id) as partner,
+                    case when g.fallback_id is not null then g.shared_fallbacks
+                         else (select p.shared_fallbacks from @notifications p where p.id = g.fallback_for) end as fallbacks
                from @notifications g where g.id = x.id offset 0) c
       cross join lateral (
           select n.id, coalesce(o.status, {pending}) as status, o.reason, o.private_reason, o.finished_at,
@@ -52,7 +54,7 @@ const requestSQL = `
                                  from @notification_outcomes o where o.id = n.id offset 0) o on true
            cross join lateral (select bool_or(` + provenAttemptSQL + `) as proven, ` + inDoubtSQL + ` as in_doubt
                                  from @notification_attempts a where a.id = n.id) a
-           where n.id = any(array[c.id, c.partner]) offset 0) j
+           where n.id = any(array[c.id, c.partner] || c.fallbacks) offset 0) j
       order by j.sent desc, j.status < {sent} desc, j.in_doubt desc, j.rank desc
       limit 1) r`
 

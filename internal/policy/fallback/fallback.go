@@ -94,19 +94,22 @@ func wait(d time.Duration) gate.Verdict {
 // applyOptOuts cancels the fallbacks of people who have opted out at their primary's address. The primary may not have passed
 // the gate yet, or may have failed before the opt-out.
 func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) error {
-	pairs = slices.DeleteFunc(slices.Clone(pairs), func(p pair) bool { return !c.Suppressions.Applies(p.Claimed) || p.Primary.Recipient == "" })
-	if len(pairs) == 0 {
-		return nil
+	var primaries, fallbacks []*gate.Job
+	for _, p := range pairs {
+		for _, primary := range p.Primaries {
+			if c.Suppressions.Applies(p.Claimed) && primary.Recipient != "" {
+				primary.Category = p.Category
+				primaries, fallbacks = append(primaries, &gate.Job{Claimed: &primary}), append(fallbacks, p.Job)
+			}
+		}
 	}
-	primaries := make([]*gate.Job, len(pairs))
-	for i, p := range pairs {
-		primaries[i] = &gate.Job{Claimed: &p.Primary.Claimed}
-		primaries[i].Category = p.Category
+	if len(primaries) == 0 {
+		return nil
 	}
 	stopped, err := c.Suppressions.StopFallbacks(ctx, primaries)
 	for i := range stopped {
 		if stopped[i] {
-			pairs[i].Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonFallbackUnused}
+			fallbacks[i].Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonFallbackUnused}
 		}
 	}
 	return err

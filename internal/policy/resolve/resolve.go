@@ -129,7 +129,8 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 	primaries, err := c.Store.Jobs(ctx, c.Pool, nil, slices.Collect(maps.Keys(policyOf))...)
 	var targets []Target
 	for i := range primaries {
-		if p := &primaries[i]; p.User != "" && p.Status != store.StatusCancelled {
+		// A removed device's job is cancelled, but it still stands for the user's other devices.
+		if p := &primaries[i]; p.User != "" && (p.Status != store.StatusCancelled || p.SharedFallback != uuid.Nil) {
 			targets = append(targets, newTarget(&store.Claimed{
 				ID: p.ID, Tenant: p.Tenant, Channel: p.Channel, Recipient: p.Recipient, IdempotencyKey: p.Key, Priority: p.Priority, Options: p.Options,
 			}, policyOf[p.ID]))
