@@ -32,13 +32,18 @@ var situations = map[string]func(*job) bool{
 	"a missing contact starts a fallback": func(j *job) bool {
 		return j.ErrorCode == notifyq.UnreachableNoContact && j.fallback != nil && len(j.fallback.calls) > 0
 	},
-	"a preference cancels a pair": func(j *job) bool { return j.ErrorCode == notifyq.UnreachablePreference && j.fallback != nil },
-	"an erasure cancels a pair":   func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonErased && j.fallback != nil },
-	"a notice is replaced":        func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonReplaced },
-	"a read item cancels a job":   func(j *job) bool { return j.Reason == "read" },
-	"a digest omits a read item":  func(j *job) bool { return j.called(func(c *call) bool { return len(c.messages) < len(j.requests) }) },
-	"a message is shortened":      func(j *job) bool { return j.called((*call).shortened) },
-	"a template has no user":      func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
+	"another device makes a fallback unused": func(j *job) bool {
+		return j.Reason == notifyq.ReasonFallbackUnused && !j.primary.sent() && slices.ContainsFunc(j.primaries, (*job).sent)
+	},
+	"a fallback follows several devices": func(j *job) bool { return len(j.primaries) > 1 && len(j.calls) > 0 },
+	"a fallback reaches an older device": func(j *job) bool { return j.requests[0].isFurtherFallback() && len(j.calls) > 0 },
+	"a preference cancels a pair":        func(j *job) bool { return j.ErrorCode == notifyq.UnreachablePreference && j.fallback != nil },
+	"an erasure cancels a pair":          func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonErased && j.fallback != nil },
+	"a notice is replaced":               func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonReplaced },
+	"a read item cancels a job":          func(j *job) bool { return j.Reason == "read" },
+	"a digest omits a read item":         func(j *job) bool { return j.called(func(c *call) bool { return len(c.messages) < len(j.requests) }) },
+	"a message is shortened":             func(j *job) bool { return j.called((*call).shortened) },
+	"a template has no user":             func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
 
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,
 	"an opt-in meets a block": nil, "a tenant with users is purged": nil, "a job has a new time zone": nil,

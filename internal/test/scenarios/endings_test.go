@@ -139,14 +139,16 @@ func (l *ledger) overDropLimit(j *job) bool {
 
 // A primary is cancelled only when its fallback's call starts, barring crashes.
 func (l *ledger) fallbackStarted(j *job) bool {
-	return j.fallback != nil && (l.lostClaim(j.fallback) || j.fallback.called(func(c *call) bool { return c.start.run == l.runAt(j.endedAt()) }))
+	return slices.ContainsFunc(j.fallbacks, func(f *job) bool {
+		return l.lostClaim(f) || f.called(func(c *call) bool { return c.start.run == l.runAt(j.endedAt()) })
+	})
 }
 
 func (l *ledger) fallbackUnused(j *job) bool {
-	p := j.primary
-	if p == nil {
-		return false
-	}
+	return slices.ContainsFunc(j.primaries, func(p *job) bool { return l.stopsFallback(p, j) || len(j.primaries) > 1 && l.withdrawn(p) })
+}
+
+func (l *ledger) stopsFallback(p, j *job) bool {
 	// The report came while the fallback was certainly waiting.
 	needed := p.reported(func(r *report) bool {
 		return r.undelivered() && r.begin.at.Before(j.endedAt()) && (r.about.unknown() && !p.called((*call).acknowledged) || l.withinUndelivered(r))
@@ -161,7 +163,7 @@ func (l *ledger) fallbackUnused(j *job) bool {
 		return s.mayForbidChannel(p.user(), p.Category, p.channel())
 	})
 	parked := p.has("park") && (p.called((*call).ambiguous) || l.lostClaim(p) || p.Reason == notifyq.ReasonAmbiguous)
-	return p.sent() && !needed && !l.endedEarly(j) || parked && !needed || optedOut || l.withdrawn(j) ||
+	return p.sent() && !needed && !l.endedEarly(p, j) || parked && !needed || optedOut || l.withdrawn(j) ||
 		p.Reason == notifyq.ReasonCategoryLimit || p.Reason == "skipped" || p.Reason == "read" || cancelsPair(p) || turnedOff
 }
 
@@ -179,10 +181,10 @@ func (l *ledger) withinUndelivered(r *report) bool {
 }
 
 // endedEarly reports whether a fallback was cancelled while it should have waited for a report.
-func (l *ledger) endedEarly(j *job) bool {
-	c := j.primary.lastCall()
+func (l *ledger) endedEarly(p, j *job) bool {
+	c := p.lastCall()
 	return c.acknowledged() && j.endedAt().Before(c.start.at.Add(l.undeliveredWait(c))) &&
-		!j.primary.reported(func(r *report) bool { return r.begin.at.Before(j.endedAt()) }) &&
+		!p.reported(func(r *report) bool { return r.begin.at.Before(j.endedAt()) }) &&
 		(j.ExpiresAt.IsZero() || j.endedAt().Before(j.ExpiresAt))
 }
 

@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -27,6 +28,7 @@ var invariants = []struct {
 	{"outcome", everyRequestHasItsOutcome},
 	{"duplicate", noCallAfterSuccess},
 	{"pair", pairsTakeTurns},
+	{"devices", fallbacksWaitForEveryDevice},
 	{"park", parkedRequestsStop},
 	{"pin", unknownCallsPinTheProvider},
 	{"withdrawal", noCallAfterWithdrawal},
@@ -64,16 +66,19 @@ func (l *ledger) lostClaim(j *job) bool { return slices.Contains(l.lostClaims, j
 
 // The latest event says sent exactly if a call was acknowledged or proven, and otherwise unknown exactly if one is in doubt.
 func everyRequestHasItsOutcome(l *ledger, fail failFunc) {
-	for _, r := range l.requests {
-		want := []string{"failed", "cancelled"}
+	for _, r := range filter(l.requests, func(r *request) bool { return !r.isFurtherFallback() }) {
+		want, jobs := []string{"failed", "cancelled"}, r.jobs
+		if r.has("fallback") {
+			jobs = slices.Concat(jobs, jobs[0].fallbacks)
+		}
 		switch {
-		case slices.ContainsFunc(r.jobs, func(j *job) bool { return j.endedAt().IsZero() }):
+		case slices.ContainsFunc(jobs, func(j *job) bool { return j.endedAt().IsZero() }):
 			continue // everyEndingHasACause reports it
-		case slices.ContainsFunc(r.jobs, (*job).sent):
+		case slices.ContainsFunc(jobs, (*job).sent):
 			want = []string{"sent"}
-		case slices.ContainsFunc(r.jobs, (*job).inDoubt):
+		case slices.ContainsFunc(jobs, (*job).inDoubt):
 			want = []string{"unknown"}
-		case slices.ContainsFunc(r.jobs, l.lostClaim):
+		case slices.ContainsFunc(jobs, l.lostClaim):
 			want = append(want, "unknown")
 		}
 		if !slices.Contains(want, l.outcomes[r.key]) {
@@ -118,6 +123,22 @@ func pairsTakeTurns(l *ledger, fail failFunc) {
 				fail("%v overlaps %v", c, earlier)
 			} else if earlier.job.primary == c.job {
 				fail("%v follows %v", c, earlier)
+			}
+		}
+	}
+}
+
+// A fallback is not sent while or after another device takes the message, and cancels none of their jobs before its deadline.
+func fallbacksWaitForEveryDevice(l *ledger, fail failFunc) {
+	for _, c := range l.calls {
+		for _, p := range filter(c.job.primaries, func(p *job) bool { return p != c.job.primary && p.RedriveCount == 0 && p.reports == nil }) {
+			for _, e := range filter(p.calls, func(e *call) bool { return e.acknowledged() || e.end.seq > c.start.seq }) {
+				fail("%v was made as well as %v", c, e)
+			}
+			moved := slices.ContainsFunc(l.actions, func(a action) bool { return a.verb == "send-now" })
+			deadline := p.ScheduledAt.Add(cmp.Or(c.job.requests[0].duration("after"), notifyq.Horizon))
+			if p.Reason == notifyq.ReasonFallbackStarted && !moved && c.start.at.Before(deadline.Add(-time.Minute)) {
+				fail("%v cancelled %v before the deadline", c, p)
 			}
 		}
 	}

@@ -100,7 +100,12 @@ type request struct {
 	id, fallbackID uuid.UUID
 	backlog        int    // the tenant's unfinished jobs before it, if known
 	jobs           []*job // its own, and then its fallback or digest
+	// first is the request that has the fallback which this one's device shares. A further fallback is described as a copy of
+	// that request with another fallbackID.
+	first *request
 }
+
+func (r *request) isFurtherFallback() bool { return r.first != nil && r.first.id == r.id }
 
 // firstPerson returns whose address the request's job on a channel was stored with.
 func (r *request) firstPerson(channel string) string {
@@ -162,11 +167,12 @@ func (w *withdrawal) erases() bool { return w.verb == "erase" || w.verb == "eras
 // job joins a job's final state with the ledger's entries about it.
 type job struct {
 	notifyq.Job
-	to                string     // whose address it was stored with
-	requests          []*request // several for a digest
-	primary, fallback *job
-	calls             []*call
-	reports           []*report
+	to                   string     // whose address it was stored with
+	requests             []*request // several for a digest
+	primary, fallback    *job
+	primaries, fallbacks []*job // those, and the ones for the user's other devices
+	calls                []*call
+	reports              []*report
 }
 
 func (j *job) String() string {

@@ -163,7 +163,8 @@ func (l *ledger) shareWindow(limit step, e, c *call) bool {
 	channel := "channel"
 	if limit.verb == "policy" {
 		// A fallback counts in place of its primary.
-		if channel = "limit-on"; e.Category != c.Category || e.job.FallbackStarted && e.job.fallback != nil {
+		replaced := slices.ContainsFunc(e.job.fallbacks, func(f *job) bool { return f.FallbackStarted })
+		if channel = "limit-on"; e.Category != c.Category || replaced {
 			return false
 		}
 	}

@@ -187,9 +187,36 @@ func (r *runner) addRequests(ctx context.Context, notice action, ids []uuid.UUID
 			j.Digest.Window != req.duration("digest") || j.ScheduledAt.Sub(j.CreatedAt).Round(time.Minute) != req.duration("delay") {
 			return nil, fmt.Errorf("%q was stored as %+v", req.step, j)
 		}
+		if i := slices.IndexFunc(added, func(e *request) bool {
+			return e.has("fallback") && e.text("user") == j.User && e.text("channel") == string(j.Channel)
+		}); i >= 0 {
+			req.first = added[i]
+		}
 		added, r.requests = append(added, req), append(r.requests, req)
+		if err := r.addFurtherFallbacks(ctx, req); err != nil {
+			return nil, err
+		}
 	}
 	return added, nil
+}
+
+// addFurtherFallbacks checks that a fallback goes to each of the user's contacts, and describes all but the first.
+func (r *runner) addFurtherFallbacks(ctx context.Context, req *request) error {
+	if !req.has("fallback") {
+		return nil
+	}
+	rows, _ := r.db.Pool.Query(ctx, r.qualify(`select id, recipient from @notifications where fallback_for = $1 and id <> $2`), req.id, req.fallbackID)
+	further, recipient, got := *req, "", []string{req.text("fallback-to")}
+	_, err := pgx.ForEachRow(rows, []any{&further.fallbackID, &recipient}, func() error {
+		args := filter(req.args, func(arg string) bool { return argName(arg) != "fallback-to" })
+		further.first, further.step = req, step{req.verb, append(args, "fallback-to="+personAt(recipient))}
+		got, r.requests = append(got, personAt(recipient)), append(r.requests, new(further))
+		return nil
+	})
+	if want := r.current().contacts(userOf(req.step), req.text("fallback")); err == nil && !slices.Equal(slices.Sorted(slices.Values(got)), want) {
+		return fmt.Errorf("%s has fallbacks for %v, want %v", req.key, got, want)
+	}
+	return err
 }
 
 // checkFanOut checks that a user got one job for each contact on each channel, and one fallback. A job that waits is stored

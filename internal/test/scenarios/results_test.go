@@ -1,6 +1,7 @@
 package scenarios
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -109,12 +110,19 @@ func (l *ledger) link(jobs []notifyq.Job) error {
 		if own == nil {
 			return fmt.Errorf("%s has no job", r.key)
 		}
-		if own.fallback = byID[r.fallbackID]; own.fallback != nil {
-			own.fallback.primary = own
+		fallback := byID[r.fallbackID]
+		if fallback != nil {
+			own.fallback, fallback.primary = cmp.Or(own.fallback, fallback), own
 		}
-		r.jobs = filter([]*job{own, own.fallback, byID[own.DigestID]}, func(j *job) bool { return j != nil })
-		for _, j := range r.jobs {
+		r.jobs = filter([]*job{own, fallback, byID[own.DigestID]}, func(j *job) bool { return j != nil })
+		for _, j := range filter(r.jobs, func(j *job) bool { return j != own || !r.isFurtherFallback() }) {
 			j.requests, j.to = append(j.requests, r), r.firstPerson(j.channel())
+		}
+	}
+	for _, r := range filter(l.requests, func(r *request) bool { return byID[r.fallbackID] != nil }) {
+		for _, other := range filter(l.requests, func(o *request) bool { return cmp.Or(o.first, o).id == r.id && !o.isFurtherFallback() }) {
+			p, f := byID[other.id], byID[r.fallbackID]
+			p.fallbacks, f.primaries = append(p.fallbacks, f), append(f.primaries, p)
 		}
 	}
 	if i := slices.IndexFunc(l.jobs, func(j *job) bool { return j.requests == nil }); i >= 0 {

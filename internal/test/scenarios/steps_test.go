@@ -171,7 +171,7 @@ func (r *runner) client(s step) *notifyq.Client {
 
 // named returns the request that a step names, or nil. The argument nth selects among those of a notice.
 func (r *runner) named(s step) *request {
-	found := filter(r.requests, func(req *request) bool { return req.text("key") == s.text("key") })
+	found := filter(r.requests, func(req *request) bool { return req.text("key") == s.text("key") && !req.isFurtherFallback() })
 	if len(found) == 0 {
 		return nil
 	}
@@ -195,6 +195,9 @@ func (r *runner) target(ctx context.Context, s step) (id, fallback uuid.UUID, er
 
 // withdraw records that the current step has withdrawn jobs, and perhaps others.
 func (r *runner) withdraw(jobs []uuid.UUID, perhaps ...uuid.UUID) {
+	for _, req := range filter(r.requests, func(req *request) bool { return req.isFurtherFallback() && slices.Contains(jobs, req.id) }) {
+		jobs = append(jobs, req.fallbackID)
+	}
 	r.withdrawals = append(r.withdrawals, &withdrawal{r.actions[len(r.actions)-1], jobs, perhaps, r.mark()})
 }
 

@@ -21,6 +21,14 @@ var userSteps = []feature{
 	func(g *generator) string {
 		return "expire-device tenant=" + g.user().tenant + " to=" + g.pick(people...)
 	},
+	func(g *generator) string { // the newest of several devices dies
+		n, to := g.notice("fallback"), g.pick(people...)
+		for _, owner := range append(slices.Clone(people[:2]), to) {
+			g.add(fmt.Sprintf("device %v to=%s", userOf(n), owner))
+		}
+		g.notify(userOf(n), n.text("category"), "")
+		return g.pick(fmt.Sprintf("remove-device %v to=%s", userOf(n), to), "expire-device tenant="+n.text("tenant")+" to="+to)
+	},
 	func(g *generator) string { return g.prefer(g.notice("delay"), g.pick("", "", "on")) },
 	func(g *generator) string {
 		n := g.notice()
@@ -74,7 +82,7 @@ func (g *generator) addUsers() {
 	g.users = []user{{"acme", userIDs[0]}, {"acme", userIDs[1]}, {g.pick("", "bolt"), userIDs[0]}}
 	for _, u := range g.users {
 		g.add(g.put(u))
-		for range g.IntN(3) {
+		for range g.IntN(4) {
 			g.add(fmt.Sprintf("device %v to=%s", u, g.pick(people...)))
 		}
 	}
