@@ -3,6 +3,7 @@ package notifyq
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -39,7 +40,8 @@ type Suppression struct {
 	Category string
 	// Reason defaults to SuppressionManual.
 	Reason SuppressionReason
-	// Provider, Code and JobID optionally describe the source. The texts are at most 64 bytes.
+	// Provider, Code and JobID optionally describe the source. The texts are at most 64 bytes. Provider is "preference" for
+	// the opt-out of a stored user, which does not apply to the other current users of the address.
 	Provider, Code string
 	JobID          uuid.UUID
 	// CreatedAt defaults to the current time, and is never later. A zero ExpiresAt means no expiry.
@@ -133,6 +135,12 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 				e.Hash = secret.Hash(e.Address)
 			}
 			stored, err := ss.c.store.Suppression(ctx, q, e.NewID())
+			if errors.Is(err, pgx.ErrNoRows) { // a user's preference already stands for it
+				derived, failed := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{e.Address}})
+				if i := slices.IndexFunc(derived, func(d store.Suppression) bool { return d.SameScope(&e) }); i >= 0 {
+					stored, err = derived[i], failed
+				}
+			}
 			return listedSuppression(&secret, &stored), err
 		},
 		done: func(Suppression) {
@@ -225,7 +233,11 @@ func (ss Suppressions) addAll(
 		if err := applyCap(); err != nil {
 			return err
 		}
-		n, err := ss.c.store.AddSuppressions(ctx, q, batch)
+		fresh, err := ss.c.store.WithoutUserOptOuts(ctx, q, batch)
+		if err != nil {
+			return err
+		}
+		n, err := ss.c.store.AddSuppressions(ctx, q, fresh)
 		added, batch = added+n, batch[:0]
 		return err
 	}
@@ -404,7 +416,7 @@ func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int,
 
 // Remove deletes the matching entries and returns their number. f must have an ID, an Address, or Since and a Reason.
 // Jobs that were already suppressed stay cancelled. Removing an opt-out by ID or Address causes a [TopicSuppressionRemoved]
-// event.
+// event. For a stored user's opt-out, that also resets the preference. A removal by time leaves those.
 func (ss Suppressions) Remove(ctx context.Context, f SuppressionFilter, op Operation) (removed int, err error) {
 	return ss.remove(ctx, ownTx, &f, op)
 }
@@ -432,7 +444,11 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 				removal.Nationals = append(removal.Nationals, address.Nationals(cmp.Or(filter.Channel, string(ChannelSMS)), number)...)
 			}
 			removed, err := ss.c.store.RemoveSuppressions(ctx, q, removal)
-			if err != nil || removed == 0 {
+			if err != nil {
+				return 0, err
+			}
+			chosen, err := ss.c.store.RemoveUserOptOuts(ctx, q, removal)
+			if removed += chosen; err != nil || removed == 0 {
 				return 0, err
 			}
 			return removed, ss.c.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -101,13 +102,16 @@ func (a *apiHandler) fail(w http.ResponseWriter, r *http.Request, err error) {
 // problemFor maps library errors to HTTP responses.
 func problemFor(err error) *problem {
 	var known *problem
-	var invalid *notifyq.InvalidError
 	var capped *store.CapError
 	switch {
 	case errors.As(err, &known):
 		return known
-	case errors.As(err, &invalid):
-		return invalidFields([]httpserver.FieldError{fieldError(invalid)})
+	case route.Refusals(err) != nil:
+		var fields []httpserver.FieldError
+		for _, broken := range route.Refusals(err) {
+			fields = append(fields, fieldError(broken))
+		}
+		return invalidFields(fields)
 	case errors.Is(err, notifyq.ErrKeyReused):
 		return &problem{
 			status: http.StatusConflict, code: codeKeyReused, detail: "The idempotency key was already used for a different request.",

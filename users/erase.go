@@ -46,7 +46,8 @@ delete from @users u where u.ref = $2::uuid`
 
 // Erase removes a user with their contacts, preferences and inbox, and revokes their tokens and links. It erases the user's jobs
 // as [notifyq.Client.Erase] does. It then erases each current and past address, which covers jobs without a user, unless
-// another user has that address or a job to it. Each of these steps is recorded in the audit log.
+// another user has that address or a job to it. Each of these steps is recorded in the audit log. The user's opt-outs remain as
+// hashes in the suppression list.
 //
 // The work takes several transactions, so a client from [Client.In] or [Client.InSQL] cannot call it. It first waits for open
 // transactions that have notified or changed the user. After an error, or if InFlight is not zero, repeat the call. Until it
@@ -66,6 +67,9 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 			return err
 		}
 		if err := c.disownTokens(ctx, q, ref); err != nil {
+			return err
+		}
+		if err := c.core.Store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {
 			return err
 		}
 		return c.exec(ctx, q, startErasureSQL, c.tenant, ref, newSecret())

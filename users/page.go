@@ -7,6 +7,7 @@ import (
 	"html/template"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 
@@ -32,8 +33,8 @@ type view struct {
 }
 
 type viewGroup struct {
-	Title string
-	Boxes []viewBox
+	Title, Text string
+	Boxes       []viewBox
 }
 
 type viewBox struct {
@@ -204,13 +205,31 @@ func viewGroups(words locale.Page, list []Preference) (groups []viewGroup) {
 			box.Note, box.Blocked = blockedNote(words, p.Blocked), true
 		case p.Essential:
 			box.Note = words.Text("note.required")
+		case p.ChannelOff && !p.Enabled:
+			box.Note = words.Text("note.channel")
 		case p.FallbackFor != "":
 			box.Note = words.Text("note.fallback", "channel", channelLabel(words, p.FallbackFor))
 		}
 		last := &groups[len(groups)-1]
 		last.Boxes = append(last.Boxes, box)
 	}
+	if boxes := channelBoxes(words, list); boxes != nil {
+		groups = append(groups, viewGroup{Title: words.Text("page.channels.title"), Text: words.Text("page.channels.text"), Boxes: boxes})
+	}
 	return groups
+}
+
+// channelBoxes returns a box for each channel that can be turned off. A subchannel counts as its channel.
+func channelBoxes(words locale.Page, list []Preference) (boxes []viewBox) {
+	for _, p := range list {
+		family, _, _ := strings.Cut(string(p.Channel), ".")
+		whole := Preference{Channel: notifyq.Channel(cmp.Or(family, string(p.Channel)))}
+		value := AllCategories + " " + string(whole.Channel)
+		if !p.Essential && !slices.ContainsFunc(boxes, func(b viewBox) bool { return b.Value == value }) {
+			boxes = append(boxes, viewBox{Value: value, Label: channelLabel(words, whole.Channel), On: wasEnabled(list, &whole)})
+		}
+	}
+	return boxes
 }
 
 func categoryTitle(words locale.Page, p *Preference) string {

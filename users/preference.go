@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,6 +22,10 @@ import (
 // maxPreferences allows every channel and fallback of every category.
 const maxPreferences = maxCategories * maxVia * 2
 
+// AllCategories is the Category of a [Preference] that turns a whole channel off, also for future categories, or on again.
+// Essential categories are not affected. Turning the channel on restores each category's own choice or default.
+const AllCategories = "*"
+
 // Preference is whether a user wants one category on one channel. An essential category is always on. Otherwise, the user's
 // latest choice applies, or else the category's default.
 type Preference struct {
@@ -28,7 +33,7 @@ type Preference struct {
 	Channel  notifyq.Channel `json:"channel"`
 	Enabled  bool            `json:"enabled"`
 
-	// The remaining fields are ignored by [Client.SetPreferences].
+	// The remaining fields are only results.
 
 	// Title is the category's title, or else its name.
 	Title string `json:"title"`
@@ -39,6 +44,9 @@ type Preference struct {
 	// Blocked is the reason of a suppression that stops these notifications, and that opting in does not remove. It is
 	// "unsubscribe" only for an entry that covers every category or every tenant.
 	Blocked notifyq.SuppressionReason `json:"blocked,omitempty"`
+	// ChannelOff means that the user has turned off [AllCategories] on Channel. A later opt-in to the category overrides that.
+	// An entry that is sent back with ChannelOff and without Enabled changes nothing.
+	ChannelOff bool `json:"channelOff,omitempty"`
 }
 
 // subject is what a preference or a link is about.
@@ -59,6 +67,7 @@ type choice struct {
 	subject // an empty category covers all
 	enabled bool
 	at      time.Time
+	fixed   bool // it is an entry that turning the channel on does not remove
 }
 
 // choices is everything that one user has chosen.
@@ -73,6 +82,12 @@ func (all choices) enabled(name string, channel notifyq.Channel, byDefault bool)
 		}
 	}
 	return latest.enabled
+}
+
+func (all choices) channelOff(channel notifyq.Channel) bool {
+	return slices.ContainsFunc(all, func(ch choice) bool {
+		return ch.category == "" && !ch.enabled && !ch.fixed && covers(ch.channel, channel)
+	})
 }
 
 // allow reports whether a category that is not essential may be sent on channel. via is its entry for the channel, or nil.
@@ -130,8 +145,8 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
 	for _, r := range past {
 		for _, e := range entries[r.address] {
-			if at, ok := e.IsOptOutOf(r.tenant, string(r.channel), r.at); ok {
-				all[r.ref] = append(all[r.ref], choice{subject{e.Category, r.channel}, false, at})
+			if at, ok := e.IsOptOutOf(r.ref, r.tenant, string(r.channel), r.at); ok {
+				all[r.ref] = append(all[r.ref], choice{subject{e.Category, r.channel}, false, at, e.Source != store.FromPreference})
 			}
 		}
 	}
@@ -144,6 +159,7 @@ type suppressible struct {
 	canonical, address string
 	device, past       bool
 	entries            []store.Suppression
+	others             []store.Suppression // the opt-outs of the address's other users
 }
 
 // Past contacts are listed only if they are addresses that no other user has or had. An entry may be that user's opt-out.
@@ -167,15 +183,27 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 	}
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
 	for i := range all {
-		all[i].entries = entries[all[i].canonical]
+		for _, e := range entries[all[i].canonical] {
+			if e.Spares(ref) {
+				all[i].others = append(all[i].others, e)
+			} else {
+				all[i].entries = append(all[i].entries, e)
+			}
+		}
 	}
 	return all, err
 }
 
-// removedByOptIn reports whether e is no more than the opposite of opting in to a category. Removing a wider entry would
-// resubscribe the address to other mail.
+// removedByOptIn reports whether opting in to a category removes e. The name is empty for a whole channel. A wider entry stays,
+// unless it was a user's own choice, which then becomes a preference again.
 func (c *Client) removedByOptIn(e *store.Suppression, name string) bool {
-	return e.Reason == store.SuppressUnsubscribe && !e.AllTenants && e.Tenant == c.tenant && strings.EqualFold(e.Category, name)
+	if e.Reason != store.SuppressUnsubscribe || e.AllTenants || e.Tenant != c.tenant {
+		return false
+	}
+	if e.Category == "" {
+		return e.Source == store.FromPreference
+	}
+	return strings.EqualFold(e.Category, name)
 }
 
 // applySuppressions changes p if every current contact on its channel is suppressed.
@@ -193,6 +221,7 @@ func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
 				continue
 			}
 			reachable, result.Enabled = false, result.Enabled && e.Reason != store.SuppressUnsubscribe
+			result.ChannelOff = result.ChannelOff || c.removedByOptIn(&e, "")
 			if !c.removedByOptIn(&e, p.Category) {
 				result.Blocked = notifyq.SuppressionReason(e.Reason)
 			}
@@ -208,12 +237,12 @@ const essentialNamesSQL = `
 select p.category from @category_policies p
  where not p.override and p.tenant = '' and p.category = any($1::text[]) and p.rules ->> 'essential' = 'true'`
 
-// listPreferences returns an entry for each declared channel. It adds one for linked if that is set and is not declared,
+// defaultPreferences returns an entry for each declared channel. It adds one for linked if that is set and is not declared,
 // because a link must keep working after its category has changed.
-func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.UUID, linked subject) ([]Preference, []suppressible, error) {
+func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked subject) ([]Preference, error) {
 	categories, err := c.categories(ctx, q, categoriesSQL)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	list, names := []Preference{}, slices.Sorted(maps.Keys(categories))
 	for _, name := range names {
@@ -236,6 +265,14 @@ func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.
 		essential[name] = true
 		return nil
 	})
+	for i := range list {
+		list[i].Essential = essential[list[i].Category]
+	}
+	return list, err
+}
+
+func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.UUID, linked subject) ([]Preference, []suppressible, error) {
+	list, err := c.defaultPreferences(ctx, q, linked)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -246,8 +283,8 @@ func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.
 	contacts, err := c.loadSuppressible(ctx, q, ref)
 	for i := range list {
 		p := &list[i]
-		p.Essential = essential[p.Category]
 		p.Enabled = p.Essential || chosen[ref].enabled(p.Category, p.Channel, p.Enabled)
+		p.ChannelOff = !p.Essential && chosen[ref].channelOff(p.Channel)
 		c.applySuppressions(p, contacts)
 	}
 	return list, contacts, err
@@ -277,9 +314,11 @@ func (c *Client) preferences(ctx context.Context, id string, linked subject) (li
 }
 
 // SetPreferences stores 1 to 3,200 choices, all or none, and returns all of the user's preferences. Each must name a declared
-// category, in any case, and one of its channels. It applies to waiting jobs within two seconds.
+// category, in any case, and one of its channels, or [AllCategories] and any category's channel. Turning a whole channel off wins
+// over opt-ins in the same call. A choice applies to waiting jobs within two seconds.
 //
-// Opting in also removes the address's unsubscribe entry for that category. Any other suppression stays, and is returned in
+// An opt-out is also an entry of the suppression list, so it stops jobs that name only the user's address. Opting in
+// removes the address's unsubscribe entry for that category. Any other suppression stays, and is returned in
 // Preference.Blocked. A change on a channel with an address causes the event [notifyq.TopicSuppressionAdded] or
 // [notifyq.TopicSuppressionRemoved], as an unsubscribe link does.
 func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
@@ -303,8 +342,11 @@ func (c *Client) setPreferences(ctx context.Context, id string, linked subject, 
 		if err != nil {
 			return err
 		}
-		wanted, err := checkChanges(before, changes)
+		wanted, err := checkChanges("", before, changes)
 		if list = before; err != nil || wanted == nil {
+			return err
+		}
+		if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
 			return err
 		}
 		if err := c.storePreferences(ctx, q, ref, wanted); err != nil {
@@ -322,12 +364,19 @@ func (c *Client) setPreferences(ctx context.Context, id string, linked subject, 
 	return list, nil
 }
 
-// checkChanges returns changes in their declared spelling. They are sorted, so that concurrent calls lock rows in the same order.
-func checkChanges(list, changes []Preference) (wanted []Preference, err error) {
+// checkChanges returns changes in their declared spelling, with an empty Category for a whole channel. They are sorted, so that
+// concurrent calls lock rows in the same order. prefix starts the names in errors.
+func checkChanges(prefix string, list, changes []Preference) (wanted []Preference, err error) {
 	given := map[subject]bool{}
 	for i, change := range changes {
-		field := fmt.Sprintf("Preferences[%d].", i)
+		field := fmt.Sprintf("%sPreferences[%d].", prefix, i)
 		p := findPreference(list, change.subject())
+		if change.Category == AllCategories {
+			if !slices.ContainsFunc(list, func(p Preference) bool { return covers(change.Channel, p.Channel) }) {
+				return nil, invalid(field+"Channel", "must be a channel of a declared category")
+			}
+			p = &Preference{Channel: change.Channel}
+		}
 		switch {
 		case p == nil && !slices.ContainsFunc(list, func(p Preference) bool { return strings.EqualFold(p.Category, change.Category) }):
 			return nil, invalid(field+"Category", "must be a declared category")
@@ -339,51 +388,114 @@ func checkChanges(list, changes []Preference) (wanted []Preference, err error) {
 			return nil, invalid(field+"Channel", "must not be repeated for one category")
 		}
 		given[p.subject()] = true
-		if !p.Essential { // a client that sends back the list has not opted in
+		echo := change.ChannelOff && !change.Enabled && p.ChannelOff && !p.Enabled
+		if !p.Essential && !echo { // a client that sends back the list has not chosen these
 			wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
 		}
 	}
+	off := slices.DeleteFunc(slices.Clone(wanted), func(p Preference) bool { return p.Category != "" || p.Enabled })
+	wanted = slices.DeleteFunc(wanted, func(p Preference) bool {
+		return p.Enabled && slices.ContainsFunc(off, func(o Preference) bool { return covers(o.Channel, p.Channel) || covers(p.Channel, o.Channel) })
+	})
 	slices.SortFunc(wanted, func(a, b Preference) int {
 		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
 	})
 	return wanted, nil
 }
 
-const storePreferencesSQL = `
+const (
+	storePreferencesSQL = `
 insert into @user_preferences (tenant, ref, category, channel, enabled, changed_at)
-select $1::text, $2::uuid, x.category, x.channel, x.enabled, x.now
-  from (select unnest($3::text[]) as category, unnest($4::text[]) as channel, unnest($5::boolean[]) as enabled,
+select $1::text, $2::uuid, x.category, x.channel, x.enabled::boolean, x.now
+  from (select unnest($3::text[]) as category, unnest($4::text[]) as channel, unnest($5::text[]) as enabled,
                statement_timestamp() as now offset 0) x
 on conflict (tenant, ref, category, channel) do update set enabled = excluded.enabled, changed_at = excluded.changed_at
 returning 1`
 
+	// A stored "on" would be the latest choice for every category, and so would reverse their opt-outs.
+	turnChannelOnSQL = `
+delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.')`
+)
+
 func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid.UUID, wanted []Preference) error {
-	var categories, channels []string
-	var enabled []bool
+	var rows columns
 	for _, p := range wanted {
-		categories, channels = append(categories, strings.ToLower(p.Category)), append(channels, string(p.Channel))
-		enabled = append(enabled, p.Enabled)
+		if p.Category != "" || !p.Enabled {
+			rows.add(strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled))
+		} else if err := c.exec(ctx, q, turnChannelOnSQL, c.tenant, ref, string(p.Channel)); err != nil {
+			return err
+		}
 	}
-	return c.exec(ctx, q, storePreferencesSQL, c.tenant, ref, categories, channels, enabled)
+	if rows == nil {
+		return nil
+	}
+	return c.exec(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref)...)
 }
 
-// updateSuppressions removes the entries that opt-ins reverse, and writes one event for each address and change.
+// lifts reports whether the choice p removes an entry of the contact k.
+func (c *Client) lifts(p *Preference, k *suppressible, e *store.Suppression) bool {
+	return p.Enabled && covers(p.Channel, k.channel) && e.Channel == string(k.channel) && c.removedByOptIn(e, p.Category)
+}
+
+// shareOptOuts turns the entries that wanted will remove into preferences of their addresses' users, because any of them may have
+// opted out. It then adds the other users' preferences to contacts.
+func (c *Client) shareOptOuts(ctx context.Context, q store.Querier, ref uuid.UUID, wanted []Preference, contacts []suppressible) error {
+	var ids []uuid.UUID
+	var addresses []string
+	for _, k := range contacts {
+		addresses = append(addresses, k.canonical)
+		for _, e := range k.entries {
+			if slices.ContainsFunc(wanted, func(p Preference) bool { return c.lifts(&p, &k, &e) }) {
+				ids = append(ids, e.ID)
+			}
+		}
+	}
+	if err := c.core.Store.ShareOptOuts(ctx, q, addresses, c.tenant, ids); err != nil {
+		return err
+	}
+	derived, err := c.core.Store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &c.tenant, Addresses: addresses})
+	for _, e := range derived {
+		for i := range contacts {
+			if e.Owner != ref && e.Address == contacts[i].canonical {
+				contacts[i].others = append(contacts[i].others, e)
+			}
+		}
+	}
+	return err
+}
+
+// wasEnabled returns the previous state of what p is about.
+func wasEnabled(before []Preference, p *Preference) bool {
+	if p.Category != "" {
+		return findPreference(before, p.subject()).Enabled
+	}
+	return !slices.ContainsFunc(before, func(b Preference) bool { return b.ChannelOff && covers(p.Channel, b.Channel) })
+}
+
+// updateSuppressions removes the entries that opt-ins reverse, and writes one event for each address and change. There is none
+// while another user's opt-out keeps the address unsubscribed.
 func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before, wanted []Preference, contacts []suppressible) error {
 	events := map[bool][]store.Suppression{} // by Enabled
 	for _, p := range wanted {
-		changed := findPreference(before, p.subject()).Enabled != p.Enabled
+		changed := wasEnabled(before, &p) != p.Enabled
 		for _, k := range contacts {
 			if !covers(p.Channel, k.channel) {
 				continue
 			}
-			announce := changed && !k.device && !k.past
+			shared := slices.ContainsFunc(k.others, func(e store.Suppression) bool {
+				return e.Channel == string(k.channel) && strings.EqualFold(e.Category, p.Category)
+			})
+			announce := changed && !k.device && !k.past && !shared
 			for _, e := range k.entries {
 				if !p.Enabled || e.Channel != string(k.channel) || e.Reason != store.SuppressUnsubscribe {
 					continue
 				}
-				if c.removedByOptIn(&e, p.Category) {
-					announce = false // the removal has its own event
-					removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: e.ID}, Event: c.core.ReportEvents}
+				if c.lifts(&p, &k, &e) {
+					same := strings.EqualFold(e.Category, p.Category)
+					announce = announce && (!same || e.Address == "") // otherwise the removal has its own event
+					removal := store.Removal{
+						SuppressionFilter: store.SuppressionFilter{ID: e.ID}, Event: c.core.ReportEvents, Silent: shared || !same || announce,
+					}
 					if _, err := c.core.Store.RemoveSuppressions(ctx, q, removal); err != nil {
 						return err
 					}

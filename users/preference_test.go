@@ -293,3 +293,18 @@ func TestThePageIsInTheUsersLanguage(t *testing.T) {
 	require.Contains(t, page, "<legend>&lt;b&gt;Neues</legend>")
 	require.Contains(t, page, "Teamchat")
 }
+
+func TestThePageTurnsAChannelOff(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email}, Via{Channel: sms})
+	page := s.post(s.link(), "action=save&was=*+EMAIL&was=*+SMS&on=*+SMS&was=news+EMAIL&on=news+EMAIL")
+	require.Contains(t, page, `value="* SMS" checked`)
+	require.NotContains(t, page, `EMAIL" checked`)
+	require.Contains(t, page, "Off because this channel is turned off")
+
+	token := s.token("ann")
+	listed := s.call(token, "GET /me/preferences", "").Body.String()
+	require.Contains(t, listed, `"channelOff":true`)
+	require.JSONEq(t, listed, s.call(token, "PATCH /me/preferences", listed).Body.String())
+	require.Contains(t, s.post(s.link(), "action=save&on=*+EMAIL"), `value="news EMAIL" checked`)
+}

@@ -5,10 +5,12 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/google/uuid"
@@ -19,7 +21,8 @@ import (
 )
 
 const (
-	maxUsers        = 1000 // in one call
+	maxUsers        = 1000    // in one call
+	maxImported     = 100_000 // preferences in one call
 	maxAddresses    = 16
 	maxPastContacts = 50 // of each kind, for each user
 )
@@ -37,6 +40,9 @@ type User struct {
 	// Addresses has at most one address for each of up to 16 channels. An empty one is ignored.
 	// Devices are added by [Client.AddDevice].
 	Addresses map[notifyq.Channel]string
+	// Preferences are imported by [Client.Put], and follow the rules of [Client.SetPreferences]. An opt-out always applies, and
+	// an opt-in only if the user has made no choice. They cause no events. [Client.Get] does not return them.
+	Preferences []Preference
 }
 
 func (c *Client) checkID(field, id string) error {
@@ -102,56 +108,159 @@ select $1::text, x.id, x.name, x.locale, x.zone, x.ref::uuid, decode(x.secret, '
 on conflict (tenant, id) do update set name = excluded.name, locale = excluded.locale, time_zone = excluded.time_zone where not u.erasing
 returning u.id, u.ref`
 
-// Put creates or replaces up to 1,000 users, all or none. It removes the addresses that a user no longer lists, and keeps
-// devices, preferences and the inbox. Waiting jobs follow a changed address, and so does an unsubscribe.
+// Put creates or replaces up to 1,000 users with up to 100,000 preferences, all or none. It removes the addresses that a user no
+// longer lists, and keeps devices, preferences and the inbox. Waiting jobs follow a changed address, and so does an unsubscribe.
+// A user who is unchanged is neither written nor locked.
+//
+// If several users are invalid, the error joins one [notifyq.InvalidError] for each, in their order; see [errors.Join].
 // It returns [notifyq.ErrCapReached] if new users do not fit into the tenant's cap.
 func (c *Client) Put(ctx context.Context, users ...User) error {
+	rows, err := c.checkUsers(users)
+	if err == nil {
+		err = c.read(ctx, "put users", func(q store.Querier) error { return c.compareUsers(ctx, q, rows) })
+	}
+	if err != nil {
+		return cmp.Or(c.broken, err)
+	}
+	var refusals []error
+	for _, r := range rows {
+		if r.err != nil {
+			refusals = append(refusals, r.err)
+		}
+	}
+	if len(refusals) == 1 {
+		return refusals[0]
+	}
+	if rows = slices.DeleteFunc(rows, func(r *userRow) bool { return r.unchanged }); refusals != nil || len(rows) == 0 {
+		return errors.Join(refusals...)
+	}
+	slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) }) // the order of the locks
+	return c.write(ctx, "put users", func(q store.Querier) error { return c.storeUsers(ctx, q, rows) })
+}
+
+// A userRow is one user of a call to Put.
+type userRow struct {
+	*User
+	field     string // prefixes the names in errors
+	addresses []contact
+	choices   []Preference // those that change something
+	unchanged bool
+	err       error
+}
+
+func (r *userRow) beingErased() error {
+	return invalid(r.field+"ID", "must not name a user who is being erased; repeat the erasure to finish it")
+}
+
+// checkUsers returns an error only for the whole call. Each row has its own.
+func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 	if len(users) > maxUsers {
-		return tooMany("Users", maxUsers)
+		return nil, tooMany("Users", maxUsers)
 	}
-	field := func(i int) string {
-		if len(users) == 1 {
-			return ""
-		}
-		return fmt.Sprintf("Users[%d].", i)
-	}
-	positions, addresses := make(map[string]int, len(users)), make([][]contact, len(users))
+	rows, seen, imported := make([]*userRow, len(users)), make(map[string]bool, len(users)), 0
 	for i := range users {
-		if _, repeated := positions[users[i].ID]; repeated {
-			return invalid(field(i)+"ID", "must not occur twice")
+		r := &userRow{User: &users[i]}
+		if len(users) > 1 {
+			r.field = fmt.Sprintf("Users[%d].", i)
 		}
-		found, err := c.checkUser(field(i), &users[i])
-		if err != nil {
-			return cmp.Or(c.broken, err)
+		if r.addresses, r.err = c.checkUser(r.field, r.User); r.err == nil && seen[r.ID] {
+			r.err = invalid(r.field+"ID", "must not occur twice")
 		}
-		positions[users[i].ID], addresses[i] = i, found
+		if imported += len(r.Preferences); imported > maxImported {
+			return nil, invalid(r.field+"Preferences", fmt.Sprintf("must not bring the call to more than %d preferences", maxImported))
+		}
+		rows[i], seen[r.ID] = r, true
 	}
-	var rows columns
-	newRefs := make(map[string]bool, len(users))
-	for _, id := range slices.Sorted(maps.Keys(positions)) { // the order of the locks
-		u, ref := &users[positions[id]], uuid.NewString()
-		rows.add(id, u.Name, u.Locale, u.TimeZone, ref, newSecret())
+	return rows, nil
+}
+
+// One statement reads all of a user, so that it cannot combine two versions.
+const storedUsersSQL = `
+select x.n, u.erasing, u.name, u.locale, u.time_zone, ` + contactsSQL + `,
+       array(select concat_ws(' ', p.category, p.channel, p.enabled::text) from @user_preferences p
+              where $3::boolean and p.tenant = u.tenant and p.ref = u.ref)
+  from unnest($2::text[]) with ordinality x (id, n)
+ cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id offset 0) u`
+
+// compareUsers finishes the validation of rows, and finds those that are unchanged. It takes no lock.
+func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*userRow) (err error) {
+	rows = slices.DeleteFunc(slices.Clone(rows), func(r *userRow) bool { return r.err != nil })
+	var declared []Preference
+	imports := slices.ContainsFunc(rows, func(r *userRow) bool { return len(r.Preferences) > 0 })
+	if err = c.core.Store.CheckNotPurging(ctx, q, c.tenant); err == nil && imports {
+		declared, err = c.defaultPreferences(ctx, q, subject{})
+	}
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	ids := make([]string, len(rows))
+	for i, r := range rows {
+		ids[i] = r.ID
+		r.choices, r.err = checkChanges(r.field, declared, r.Preferences)
+		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool { return p.Category == "" && p.Enabled })
+	}
+	var n int
+	var erasing bool
+	var u User
+	var contacts, chosen []string
+	targets := []any{&n, &erasing, &u.Name, &u.Locale, &u.TimeZone, &contacts, &chosen}
+	return c.query(ctx, q, storedUsersSQL, []any{c.tenant, ids, imports}, targets, func() error {
+		r := rows[n-1]
+		if erasing {
+			r.err = r.beingErased()
+		}
+		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool {
+			key := strings.ToLower(p.Category) + " " + string(p.Channel)
+			return slices.Contains(chosen, key+" false") || p.Enabled && slices.Contains(chosen, key+" true")
+		})
+		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
+		r.unchanged = u.Name == r.Name && u.Locale == r.Locale && u.TimeZone == r.TimeZone && len(r.choices) == 0 && len(stored) == len(r.addresses)
+		for _, a := range r.addresses {
+			r.unchanged = r.unchanged && slices.ContainsFunc(stored, func(k contact) bool { return k.channel == a.channel && k.address == a.address })
+		}
+		return nil
+	})
+}
+
+// An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel, or of a past address. Opt-outs get
+// distinct times, by which the suppression list is paged.
+const importPreferencesSQL = `
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at)
+select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else clock_timestamp() end
+  from unnest($2::text[], $3::text[], $4::text[], $5::text[]) x (ref, category, channel, enabled)
+on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at where p.enabled and not excluded.enabled
+returning 1`
+
+func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow) error {
+	var users, choices columns
+	newRefs, stored := make(map[string]bool, len(rows)), make(map[string]string, len(rows))
+	for _, r := range rows {
+		ref := uuid.NewString()
+		users.add(r.ID, r.Name, r.Locale, r.TimeZone, ref, newSecret())
 		newRefs[ref] = true
 	}
-	return c.write(ctx, "put users", func(q store.Querier) error {
-		if len(users) == 0 {
-			return nil
-		}
-		refs := make([]string, len(users))
-		var id, ref string
-		var created bool
-		err := c.query(ctx, q, putUsersSQL, rows.args(c.tenant), []any{&id, &ref}, func() error {
-			refs[positions[id]], created = ref, created || newRefs[ref] // an existing user keeps its ref
-			return nil
-		})
-		if i := slices.Index(refs, ""); err != nil || i >= 0 {
-			return cmp.Or(err, invalid(field(i)+"ID", "must not name a user who is being erased; repeat the erasure to finish it"))
-		}
-		if err := c.setAddresses(ctx, q, refs, addresses); err != nil || !created {
-			return err
-		}
-		return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
+	var id, ref string
+	var created bool
+	err := c.query(ctx, q, putUsersSQL, users.args(c.tenant), []any{&id, &ref}, func() error {
+		stored[id], created = ref, created || newRefs[ref] // an existing user keeps its ref
+		return nil
 	})
+	refs, addresses := make([]string, len(rows)), make([][]contact, len(rows))
+	for i, r := range rows {
+		if refs[i], addresses[i] = stored[r.ID], r.addresses; err != nil || refs[i] == "" {
+			return cmp.Or(err, r.beingErased())
+		}
+		for _, p := range r.choices {
+			choices.add(refs[i], strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled))
+		}
+	}
+	if err = c.setAddresses(ctx, q, refs, addresses); err == nil && choices != nil {
+		err = c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant)...)
+	}
+	if err != nil || !created {
+		return err
+	}
+	return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
 }
 
 // newSecret returns a user's secret in hexadecimal.

@@ -62,7 +62,7 @@ func (e *Engine) prepare(jobs []*Job) {
 		}
 	}
 	for _, j := range ready {
-		if j.Rules.Has(store.RuleSuppressions) && suppression.MayHaveAddresses(j.Payload) {
+		if j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload) {
 			j.checkedAt = time.Time{} // the gate has not seen this payload
 		}
 	}

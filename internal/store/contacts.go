@@ -2,9 +2,11 @@ package store
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 )
@@ -21,35 +23,51 @@ func (s *Store) UserStored(ctx context.Context, q Querier, tenant, id string) (s
 
 var eraseContactsSQL = register(`delete from @user_contacts c where c.canonical = any($1::text[]) and coalesce(c.tenant = $2::text, true)`)
 
-// EraseContacts removes canonical addresses from the users that have or had them. Those users keep their opt-outs.
+// EraseContacts removes canonical addresses from the users that have or had them. Those users keep their opt-outs,
+// and so do the addresses.
 func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string) error {
-	if err := s.keepOptOuts(ctx, q, addresses, tenant, true); err != nil {
-		return err
+	derived, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: addresses, Tenant: tenant})
+	if err == nil {
+		err = s.keepOptOuts(ctx, q, addresses, tenant, func(*Suppression) bool { return true })
 	}
-	_, err := q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant)
+	if err == nil {
+		err = s.hashOptOuts(ctx, q, derived)
+	}
+	if err == nil {
+		_, err = q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant)
+	}
 	return err
 }
 
 // KeepOptOuts copies the unsubscribe entries of canonical addresses into the preferences of their previous owners, if another
 // user has the address now. That user can remove the entries by opting in.
 func (s *Store) KeepOptOuts(ctx context.Context, q Querier, addresses []string, tenant string) error {
-	return s.keepOptOuts(ctx, q, addresses, &tenant, false)
+	return s.keepOptOuts(ctx, q, addresses, &tenant, nil)
+}
+
+// ShareOptOuts copies the entries with the given IDs into the preferences of all users of their addresses. One user's opt-in can
+// then remove the entries without subscribing the others.
+func (s *Store) ShareOptOuts(ctx context.Context, q Querier, addresses []string, tenant string, ids []uuid.UUID) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	return s.keepOptOuts(ctx, q, addresses, &tenant, func(e *Suppression) bool { return slices.Contains(ids, e.ID) })
 }
 
 // IsOptOutOf reports whether an entry of a contact's address is that user's own choice, and when they last made it. Entries
 // and repeats from until on are another owner's. until is zero if there is none.
-func (e *Suppression) IsOptOutOf(tenant, channel string, until time.Time) (at time.Time, ok bool) {
+func (e *Suppression) IsOptOutOf(ref uuid.UUID, tenant, channel string, until time.Time) (at time.Time, ok bool) {
 	if at = e.CreatedAt; e.repeatedAt.After(at) && (until.IsZero() || e.repeatedAt.Before(until)) {
 		at = e.repeatedAt
 	}
 	return at, e.Reason == SuppressUnsubscribe && e.Channel == channel && (e.Tenant == tenant || e.AllTenants) &&
-		(until.IsZero() || e.CreatedAt.Before(until))
+		(until.IsZero() || e.CreatedAt.Before(until)) && !e.Spares(ref)
 }
 
 var (
 	// An entry of a past address is its previous owner's if it was created before another user had the address alone.
 	addressOwnersSQL = register(`
-select k.tenant, k.ref::text, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end
+select k.tenant, k.ref, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end
   from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
  cross join lateral (select min(o.registered_at) as since from @user_contacts o
                       where k.removed_at is not null and o.canonical = k.canonical and o.tenant || '' = k.tenant
@@ -70,16 +88,17 @@ on conflict (tenant, ref, category, channel) do update set enabled = false, chan
 returning 1`)
 )
 
-// keepOptOuts is KeepOptOuts. With everyOwner, it covers all users who have or had the addresses.
-func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, tenant *string, everyOwner bool) error {
+// keepOptOuts is KeepOptOuts. If selects is set, it copies those entries for all users who have or had the addresses.
+func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, tenant *string, selects func(*Suppression) bool) error {
 	type owner struct {
-		Tenant, Ref, Channel, Address string
-		Until                         pgtype.Timestamptz
+		Tenant, Channel, Address string
+		Ref                      uuid.UUID
+		Until                    pgtype.Timestamptz
 	}
 	var owners []owner
-	err := Query(ctx, q, s.sql(addressOwnersSQL), []any{addresses, tenant, everyOwner}, func(rows pgx.Rows) error {
+	err := Query(ctx, q, s.sql(addressOwnersSQL), []any{addresses, tenant, selects != nil}, func(rows pgx.Rows) error {
 		var o owner
-		_, err := pgx.ForEachRow(rows, []any{&o.Tenant, &o.Ref, &o.Channel, &o.Address, &o.Until}, func() error {
+		_, err := pgx.ForEachRow(rows, []any{&o.Tenant, (*[16]byte)(&o.Ref), &o.Channel, &o.Address, &o.Until}, func() error {
 			owners = append(owners, o)
 			return nil
 		})
@@ -92,8 +111,9 @@ func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, 
 	var refs, categories, channels, times []string
 	for _, o := range owners {
 		for _, e := range entries[o.Address] {
-			if at, ok := e.IsOptOutOf(o.Tenant, o.Channel, o.Until.Time); ok && e.ExpiresAt.IsZero() { // a preference cannot expire
-				refs, categories = append(refs, o.Ref), append(categories, strings.ToLower(e.Category))
+			at, ok := e.IsOptOutOf(o.Ref, o.Tenant, o.Channel, o.Until.Time)
+			if ok && (selects == nil || selects(&e)) && e.ExpiresAt.IsZero() { // a preference cannot expire
+				refs, categories = append(refs, o.Ref.String()), append(categories, strings.ToLower(e.Category))
 				channels, times = append(channels, o.Channel), append(times, at.UTC().Format(time.RFC3339Nano))
 			}
 		}
@@ -101,8 +121,5 @@ func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, 
 	if err != nil || refs == nil {
 		return err
 	}
-	return Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, func(rows pgx.Rows) error {
-		rows.Close()
-		return rows.Err()
-	})
+	return Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, discardRows)
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/google/uuid"
@@ -34,6 +35,23 @@ func TestSystemPlansOfPurges(t *testing.T) {
 			"notifications_pkey", "notification_attempts_pkey", "delivery_reports_pkey", "rate_limit_reservations_pkey", "category_usage_pkey",
 			"finished_jobs_pkey",
 		}},
+	}
+	const contacts, preferences, byAddress = "user_contacts_pkey", "user_preferences_pkey", "user_contacts_address"
+	plans["next contacts"] = planned{sql: sql(nextContactsSQL), args: []any{tenant, planBatch}, reads: []string{contacts}}
+	plans["contacts since"] = planned{sql: sql(contactsSinceSQL), args: []any{[]string{"a"}}, reads: []string{byAddress, "users_ref"}}
+	for st, indexes := range map[statement][]string{
+		optOutsByAddressSQL: nil, optOutsByUserSQL: {contacts}, optOutsByIDSQL: {contacts, "users_ref"},
+		optOutsByTenantSQL: {contacts, "user_preferences_tenant_off"}, optOutsByTimeSQL: {contacts, "user_preferences_off"},
+	} {
+		keys := []string{uuid.Nil.String(), uuid.Nil.String()}
+		sorts := 2
+		if st == optOutsByTenantSQL || st == optOutsByTimeSQL {
+			sorts = 1 // only of the page
+		}
+		plans[fmt.Sprint("opt-outs ", indexes)] = planned{
+			sql: sql(st), args: []any{keys, tenant, "", "", lowAt(Mark{}), stored(farFuture), pgUUID(uuid.Max), planBatch},
+			reads: append(indexes, preferences, byAddress), sorts: sorts,
+		}
 	}
 	reads := map[string][]string{
 		"events": {"outbox_events_pkey"}, "owners": {"job_owners_pkey", "delivery_reports_pkey"}, "reports": {"delivery_reports_pkey"},

@@ -158,9 +158,10 @@ with walk as materialized (
 select count(*), max(created_at), (array_agg(id order by created_at desc, id desc))[1] from walk`)
 
 const (
-	purgeBatch = 1000
-	walkBatch  = 5000
-	jobsStep   = "jobs"
+	purgeBatch   = 1000
+	walkBatch    = 5000
+	jobsStep     = "jobs"
+	contactsStep = "contacts"
 )
 
 // Jobs come first, because they create most other rows. Events precede the endpoints that they are copied to.
@@ -178,7 +179,7 @@ var purgeSteps = []purgeStep{
 	{"policies", register(byTenantTemplate, "{table}", "category_policies", "{name}", "category", "{part}", "x.override and "), purgeBatch},
 	// Users precede their rows, because every writer of those rows locks the user.
 	{"users", register(byTenantTemplate, "{table}", "users", "{name}", "id", "{part}", ""), purgeBatch},
-	{"contacts", register(byUserTemplate, "{table}", "user_contacts", "{key}", "x.ref, x.channel, x.canonical", "{found}", "w.ref, w.channel, w.canonical"), purgeBatch},
+	{contactsStep, register(byUserTemplate, "{table}", "user_contacts", "{key}", "x.ref, x.channel, x.canonical", "{found}", "w.ref, w.channel, w.canonical"), purgeBatch},
 	{"preferences", register(byUserTemplate, "{table}", "user_preferences", "{key}", "x.ref, x.category, x.channel", "{found}", "w.ref, w.category, w.channel"), purgeBatch},
 	{"notices", register(byUserTemplate, "{table}", "user_notices", "{key}", "x.ref, x.key", "{found}", "w.ref, w.key"), purgeBatch},
 }
@@ -227,6 +228,11 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 	if step.name != c.step {
 		c = purgeCursor{step: step.name}
 	}
+	if step.name == contactsStep {
+		if err := s.hashPurgedOptOuts(ctx, tx, tenant, step.limit); err != nil {
+			return err
+		}
+	}
 	if step.name == jobsStep {
 		jobs, c.id, err = s.purgeJobs(ctx, tx, tenant, c.id, step.limit)
 		read = jobs
@@ -248,6 +254,17 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 		return s.finishPurge(ctx, tx, tenant, actor)
 	}
 	return nil
+}
+
+var nextContactsSQL = register(`select x.ref::text from @user_contacts x where x.tenant = $1 order by x.ref, x.channel, x.canonical limit $2`)
+
+// hashPurgedOptOuts keeps the opt-outs of the contacts that the next batch deletes. Their users are gone, so none can be added.
+func (s *Store) hashPurgedOptOuts(ctx context.Context, tx Querier, tenant string, limit int) error {
+	refs, err := collect(ctx, tx, s.sql(nextContactsSQL), []any{tenant, limit}, pgx.RowTo[string])
+	if err != nil || len(refs) == 0 {
+		return err
+	}
+	return s.HashOptOutsOf(ctx, tx, tenant, slices.Compact(refs)...)
 }
 
 // The lock keeps reports and request events from adding rows for the jobs.

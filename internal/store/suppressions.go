@@ -46,7 +46,15 @@ type Suppression struct {
 	JobCategory               string // a complaint lists every reported category, separated by spaces
 	CreatedAt, ExpiresAt      time.Time
 	repeatedAt                time.Time
-	MayBeOptOut               bool // it is Undeliverable, but the vendor reports opt-outs in the same way
+	MayBeOptOut               bool   // it is Undeliverable, but the vendor reports opt-outs in the same way
+	Source                    string // the vendor's list, which alone can remove it again (see Removal), or FromPreference
+	spared                    []sparedUser
+
+	// These are set if the entry is derived from a user's preference.
+	Owner         uuid.UUID // the user's ref
+	Except        []string  // the categories that the user has turned on since
+	chosenChannel string
+	device        bool
 
 	// The remaining fields are options of AddSuppressions.
 	Automatic bool   // it expires after 90 days if it is Undeliverable, because mailboxes and numbers are reassigned
@@ -54,7 +62,6 @@ type Suppression struct {
 	HashOnly  bool   // store no address and write no event, because it repeats another entry
 	Event     bool   // write an event if it is new
 	Guessed   bool   // it may belong to another tenant
-	Source    string // the vendor's list, which alone can remove it again; see Removal
 	Spelling  string // the address in the event, if the application knows it in another form
 }
 
@@ -197,6 +204,9 @@ func storable(secret *Secret, entries []Suppression) []Suppression {
 	for i := range entries {
 		entries[i].identify(secret)
 		e := entries[i]
+		if e.isPreference() {
+			e.Source = FromPreference
+		}
 		if e.Erased || e.HashOnly {
 			e.Address, e.Code, e.JobID = "", "", uuid.Nil
 		}
@@ -237,7 +247,7 @@ func (e *Suppression) merge(other *Suppression) {
 const (
 	suppressionFieldsSQL = `s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
-       s.may_be_opt_out is true, s.repeated_at`
+       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '')`
 	selectSuppressionsSQL = `select ` + suppressionFieldsSQL + ` from @suppressions s where `
 	unexpiredSQL          = `coalesce(s.expires_at, 'infinity') > statement_timestamp()`
 )
@@ -247,7 +257,8 @@ func collectSuppressions(into *[]Suppression) func(rows pgx.Rows) error {
 		*into, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (e Suppression, err error) {
 			var job pgtype.UUID
 			err = row.Scan((*[16]byte)(&e.ID), &e.Hash, &e.Address, &e.Tenant, &e.AllTenants, &e.Channel, &e.Category, &e.Reason,
-				&e.Provider, &e.Code, &job, &e.JobCategory, timeScanner{&e.CreatedAt}, timeScanner{&e.ExpiresAt}, &e.MayBeOptOut, timeScanner{&e.repeatedAt})
+				&e.Provider, &e.Code, &job, &e.JobCategory, timeScanner{&e.CreatedAt}, timeScanner{&e.ExpiresAt}, &e.MayBeOptOut, timeScanner{&e.repeatedAt},
+				&e.Source)
 			e.JobID = job.Bytes
 			return e, err
 		})
@@ -287,7 +298,8 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
-	return suppressionsByAddress(found, addresses, hashes), nil
+	byAddress := suppressionsByAddress(found, addresses, hashes)
+	return byAddress, s.findSpared(ctx, pool, byAddress)
 }
 
 // ReadSuppressions is like SuppressionsOf, but can run in a transaction.
@@ -301,8 +313,11 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 	}
 	var found []Suppression
 	hashes := secret.hashes(addresses)
-	err = Query(ctx, q, s.sql(suppressionsOfSQL), []any{hashes}, collectSuppressions(&found))
-	return suppressionsByAddress(found, addresses, hashes), err
+	if err := Query(ctx, q, s.sql(suppressionsOfSQL), []any{hashes}, collectSuppressions(&found)); err != nil {
+		return nil, err
+	}
+	byAddress := suppressionsByAddress(found, addresses, hashes)
+	return byAddress, s.findSpared(ctx, q, byAddress)
 }
 
 func suppressionsByAddress(found []Suppression, addresses []string, hashes []int64) map[string][]Suppression {
@@ -379,8 +394,8 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 	return `(select * from (select * from @suppressions s where true` + keys.String() + `) s where ` + unexpiredSQL + others.String() + `) s`, args, nil
 }
 
-// ListSuppressions returns up to limit entries, newest first. before is the CreatedAt and ID of the previous page's last
-// entry, or zero.
+// ListSuppressions returns up to limit entries, including users' opt-outs, newest first. before is the CreatedAt and ID of the
+// previous page's last entry, or zero.
 func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f SuppressionFilter, before Mark, limit int) (page []Suppression, err error) {
 	if before == (Mark{}) {
 		before = Mark{At: farFuture, ID: uuid.Max}
@@ -392,7 +407,16 @@ func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f Supp
 	sql := s.expand(selectSuppressionsSQL+`(s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3`,
 		"@suppressions s", source)
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectSuppressions(&page)) })
-	return page, err
+	if err != nil {
+		return nil, err
+	}
+	if len(page) == limit { // older entries cannot be on this page
+		f.Since = page[limit-1].CreatedAt
+	}
+	derived, err := s.listOptOuts(ctx, pool, &f, before, limit)
+	page = append(page, derived...)
+	slices.SortFunc(page, newestFirst)
+	return page[:min(limit, len(page))], err
 }
 
 // Removal selects the entries that RemoveSuppressions deletes.
@@ -406,7 +430,11 @@ type Removal struct {
 	At time.Time
 	// Event writes the events of removed opt-outs to the outbox.
 	Event bool
+	// Silent writes no event at all, because the address stays unsubscribed.
+	Silent bool
 }
+
+func (r *Removal) time() time.Time { return cmp.Or(r.At, time.Now()) }
 
 // until returns the time from which entries stay. Many vendors truncate times to seconds.
 func (r *Removal) until() time.Time {
@@ -454,11 +482,11 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n
 	err = query(ctx, q, s.expand(removeSuppressionsSQL, "{source}", source, "{result}", suppressionFieldsSQL), args, collectSuppressions(&gone))
 	for _, e := range gone {
 		if e.isOptOut() && (e.Address != "" || r.Source != SourceNational) { // a HashOnly entry had no event either
-			e.CreatedAt, e.Automatic, e.Event = cmp.Or(r.At, time.Now()), true, r.Event
+			e.CreatedAt, e.Automatic, e.Event = r.time(), true, r.Event
 			optOuts = append(optOuts, e)
 		}
 	}
-	if err != nil || len(optOuts) == 0 {
+	if err != nil || len(optOuts) == 0 || r.Silent {
 		return len(gone), err
 	}
 	if err := s.Detect(ctx, q); err != nil { // q may be the caller's transaction

@@ -97,18 +97,23 @@ var (
 func withJSONNames(serve func(context.Context, *route.Call) (any, error)) func(context.Context, *route.Call) (any, error) {
 	return func(ctx context.Context, c *route.Call) (any, error) {
 		body, err := serve(ctx, c)
-		broken, ok := errors.AsType[*notifyq.InvalidError](err)
-		if !ok {
+		var renamed []error
+		for _, broken := range route.Refusals(err) {
+			renamed = append(renamed, invalid(fieldPart.ReplaceAllStringFunc(broken.Field, jsonName), broken.Rule))
+		}
+		if renamed == nil {
 			return body, err
 		}
-		return nil, invalid(fieldPart.ReplaceAllStringFunc(broken.Field, func(part string) string {
-			switch {
-			case part[0] == '[':
-				return "." + strings.Trim(part, "[]")
-			case jsonNames[part] != "":
-				return jsonNames[part]
-			}
-			return strings.ToLower(part[:1]) + part[1:]
-		}), broken.Rule)
+		return nil, errors.Join(renamed...)
 	}
+}
+
+func jsonName(part string) string {
+	switch {
+	case part[0] == '[':
+		return "." + strings.Trim(part, "[]")
+	case jsonNames[part] != "":
+		return jsonNames[part]
+	}
+	return strings.ToLower(part[:1]) + part[1:]
 }

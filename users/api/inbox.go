@@ -95,13 +95,18 @@ type preferenceChanges struct {
 }
 
 type preferenceChange struct {
-	Category    string          `json:"category"`
+	Category    string          `json:"category" doc:"A declared category, or * for the whole channel"`
 	Channel     notifyq.Channel `json:"channel"`
 	Enabled     bool            `json:"enabled"`
 	Title       string          `json:"title,omitempty" readOnly:"true"`
 	Essential   bool            `json:"essential,omitempty" readOnly:"true"`
 	FallbackFor string          `json:"fallbackFor,omitempty" readOnly:"true"`
 	Blocked     string          `json:"blocked,omitempty" readOnly:"true"`
+	ChannelOff  bool            `json:"channelOff,omitempty" doc:"As it was listed. With it, an entry that is still off changes nothing"`
+}
+
+func (p preferenceChange) preference() users.Preference {
+	return users.Preference{Category: p.Category, Channel: p.Channel, Enabled: p.Enabled, ChannelOff: p.ChannelOff}
 }
 
 func (s server) getPreferences(ctx context.Context, c *route.Call) (any, error) {
@@ -117,9 +122,7 @@ func (s server) setPreferences(ctx context.Context, c *route.Call) (any, error) 
 	if err := c.Decode(&body); err != nil {
 		return nil, err
 	}
-	list, err := s.of(c).SetPreferences(ctx, userID(c), each(body.Preferences, func(p preferenceChange) users.Preference {
-		return users.Preference{Category: p.Category, Channel: p.Channel, Enabled: p.Enabled}
-	})...)
+	list, err := s.of(c).SetPreferences(ctx, userID(c), each(body.Preferences, preferenceChange.preference)...)
 	if err != nil {
 		return nil, err
 	}

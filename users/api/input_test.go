@@ -115,3 +115,23 @@ func TestErrorsNameTheMemberAndStoreNothing(t *testing.T) {
 	require.Contains(t, s.ok("*:read", "GET /notifications", ""), `"items":[]`)
 	require.NotContains(t, s.logs.String(), "canary")
 }
+
+func TestABatchImportsPreferencesAndNamesEveryBadUser(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	bad := strings.Repeat(`, {"id": "x", "timeZone": "Mars"}`, 99)
+	p := s.refused(acme, "POST /users/batch", `{"users": [{"id": "a", "preferences": [{"category": "no", "channel": "EMAIL", "enabled": false}]}`+bad+`]}`,
+		http.StatusBadRequest, "invalid_request")
+	require.Len(t, p.Errors, 100)
+	require.Equal(t, "users[0].preferences[0].category", p.Errors[0].Field)
+	require.Equal(t, "users[99].timeZone", p.Errors[99].Field)
+
+	s.ok(acme, "POST /users/batch",
+		`{"users": [{"id": "a", "addresses": {"EMAIL": "a@example.com"}, "preferences": [{"category": "*", "channel": "EMAIL", "enabled": false}]}]}`)
+	require.Contains(t, s.ok("acme:read", "GET /suppressions", ""), "a@example.com")
+	listed := s.ok(acme, "GET /users/a/preferences", "")
+	require.Contains(t, listed, `"channelOff":true`)
+	require.JSONEq(t, listed, s.ok(acme, "PATCH /users/a/preferences", listed))
+	s.ok(acme, "PATCH /users/a/preferences", `{"preferences": [{"category": "*", "channel": "EMAIL", "enabled": true}]}`)
+	require.NotContains(t, s.ok("acme:read", "GET /suppressions", ""), "a@example.com")
+}

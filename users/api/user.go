@@ -31,7 +31,8 @@ func (s server) userRoutes() []route.Route {
 		Op:    operation("get-user", http.MethodGet, userPath, "Get a user", ""),
 		Scope: scopeUsers, Serve: s.getUser, Response: storedUser{}, Returns: "The user", Problems: missing,
 	}, {
-		Op:    operation("put-users", http.MethodPost, "/users/batch", "Create or replace up to 1,000 users", "Stores all of them or none."),
+		Op: operation("put-users", http.MethodPost, "/users/batch", "Create or replace up to 1,000 users",
+			"Stores all of them or none. A refusal names every invalid user."),
 		Scope: scopeUsers, Serve: s.putUsers, Body: userBatch{}, Batch: true, Example: `{"users": [{"id": "u1", ` + userMembers + `}]}`,
 		Response: storedUsers{}, Returns: "The number of users", Problems: []int{http.StatusConflict},
 	}, {
@@ -61,6 +62,15 @@ type user struct {
 	Locale    string                     `json:"locale,omitempty" doc:"A language tag, which selects templates"`
 	TimeZone  string                     `json:"timeZone,omitempty" doc:"An IANA time zone, for quiet hours and local times"`
 	Addresses map[notifyq.Channel]string `json:"addresses,omitempty" maxProperties:"16" doc:"One address for each channel"`
+
+	Preferences []preferenceChange `json:"preferences,omitempty" maxItems:"3200" doc:"Choices to import. An opt-in applies only if the user has made no choice"`
+}
+
+func (u user) user() users.User {
+	return users.User{
+		ID: u.ID, Name: u.Name, Locale: u.Locale, TimeZone: u.TimeZone, Addresses: u.Addresses,
+		Preferences: each(u.Preferences, preferenceChange.preference),
+	}
 }
 
 type storedUser struct {
@@ -81,7 +91,7 @@ func (s server) putUser(ctx context.Context, c *route.Call) (any, error) {
 		return nil, invalid("id", "must be omitted or match the request's user")
 	}
 	u.ID = userID(c)
-	if err := s.of(c).Put(ctx, users.User(u)); err != nil {
+	if err := s.of(c).Put(ctx, u.user()); err != nil {
 		return nil, err
 	}
 	return s.getUser(ctx, c)
@@ -112,7 +122,7 @@ func (s server) putUsers(ctx context.Context, c *route.Call) (any, error) {
 	if len(batch.Users) == 0 {
 		return nil, invalid("users", "must not be empty")
 	}
-	err := s.of(c).Put(ctx, each(batch.Users, func(u user) users.User { return users.User(u) })...)
+	err := s.of(c).Put(ctx, each(batch.Users, user.user)...)
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && len(batch.Users) == 1 && broken.Field != "Tenant" {
 		err = invalid("Users[0]."+broken.Field, broken.Rule) // Put gives a single user no index
 	}

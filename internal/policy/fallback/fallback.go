@@ -98,7 +98,7 @@ func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) erro
 	for _, p := range pairs {
 		for _, primary := range p.Primaries {
 			if c.Suppressions.Applies(p.Claimed) && primary.Recipient != "" {
-				primary.Category = p.Category
+				primary.Category, primary.User, primary.Rules = p.Category, p.User, p.Rules
 				primaries, fallbacks = append(primaries, &gate.Job{Claimed: &primary}), append(fallbacks, p.Job)
 			}
 		}

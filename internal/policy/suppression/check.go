@@ -4,6 +4,7 @@ package suppression
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,7 +26,7 @@ type Check struct {
 
 // Applies implements gate.Check. A user's digest item is exempt, because its digest may go to another address.
 func (Check) Applies(job *store.Claimed) bool {
-	return job.Rules.Has(store.RuleSuppressions) && (job.User == "" || job.DigestWindow == 0)
+	return job.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && (job.User == "" || job.DigestWindow == 0)
 }
 
 // span locates a job's addresses in the lookup: the forms of its recipient from start, and the rest from copies.
@@ -39,9 +40,9 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error 
 	}
 	for i, j := range jobs {
 		s := l.spans[i]
-		if reason, _ := l.reason(j, l.addresses[s.start:s.copies]...); reason != "" {
+		if reason, _ := l.reason(j, j.User, l.addresses[s.start:s.copies]...); reason != "" {
 			j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonSuppressed, Code: reason}
-		} else if reason, _ := l.reason(j, l.addresses[s.copies:s.end]...); reason != "" {
+		} else if reason, _ := l.reason(j, "", l.addresses[s.copies:s.end]...); reason != "" {
 			c.dropCopies(j, &l)
 		}
 	}
@@ -56,7 +57,7 @@ func (c Check) StopFallbacks(ctx context.Context, primaries []*gate.Job) ([]bool
 	}
 	stopped := make([]bool, len(primaries))
 	for i, j := range primaries {
-		_, stopped[i] = l.reason(j, l.addresses[l.spans[i].start:l.spans[i].copies]...)
+		_, stopped[i] = l.reason(j, j.User, l.addresses[l.spans[i].start:l.spans[i].copies]...)
 	}
 	return stopped, nil
 }
@@ -79,12 +80,15 @@ func (c Check) lookUp(ctx context.Context, jobs []*gate.Job) (l list, err error)
 		}
 		l.spans[i].end = len(l.addresses)
 	}
-	if l.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, l.addresses); len(l.entries) == 0 {
+	if l.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, l.addresses); err == nil {
+		err = c.addUserOptOuts(ctx, &l, jobs)
+	}
+	if len(l.entries) == 0 || err != nil {
 		return l, err
 	}
 	var keys []store.PolicyKey
 	for i, j := range jobs {
-		if reason, _ := l.reason(j, l.addresses[l.spans[i].start:l.spans[i].end]...); reason != "" && j.Category != "" {
+		if reason, _ := l.reason(j, "", l.addresses[l.spans[i].start:l.spans[i].end]...); reason != "" && j.Category != "" {
 			keys = append(keys, category.Key(j.Tenant, j.Category))
 		}
 	}
@@ -94,10 +98,32 @@ func (c Check) lookUp(ctx context.Context, jobs []*gate.Job) (l list, err error)
 	return l, err
 }
 
+// addUserOptOuts adds users' opt-outs for the addresses that a job names without their user.
+func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*gate.Job) error {
+	var f store.SuppressionFilter
+	for i, j := range jobs {
+		s := l.spans[i]
+		if j.User != "" {
+			s.start = s.copies
+		}
+		if j.Rules.Has(store.RuleOptOuts) {
+			f.Addresses = append(f.Addresses, l.addresses[s.start:s.end]...)
+		}
+	}
+	derived, err := c.Store.UserOptOuts(ctx, c.Pool, f)
+	if l.entries == nil && len(derived) > 0 {
+		l.entries = map[string][]store.Suppression{}
+	}
+	for _, e := range derived {
+		l.entries[e.Address] = append(l.entries[e.Address], e)
+	}
+	return err
+}
+
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
 func (c Check) dropCopies(j *gate.Job, l *list) {
 	j.Payload = withoutCopies(j.Payload, func(member string, index int, address string) bool {
-		reason, _ := l.reason(j, c.Canonical(j.Channel, address))
+		reason, _ := l.reason(j, "", c.Canonical(j.Channel, address))
 		if reason != "" {
 			note := fmt.Sprintf("%s[%d] was dropped because it is suppressed (%s)", member, index, reason)
 			j.Warning = strings.TrimPrefix(j.Warning+"; "+note, "; ")
@@ -115,12 +141,13 @@ type list struct {
 }
 
 // reason returns why j must not be sent to one of the addresses, or "". It prefers a reason that also stops j's fallback.
-func (l *list) reason(j *gate.Job, addresses ...string) (reason string, stopsFallback bool) {
+// user is the one whom the addresses stand for, if that is known.
+func (l *list) reason(j *gate.Job, user string, addresses ...string) (reason string, stopsFallback bool) {
 	for _, address := range addresses {
 		for _, e := range l.entries[address] {
 			p := l.policies[category.Key(j.Tenant, j.Category)]
 			essential := p != nil && p.Essential
-			if stops := e.StopsFallback(essential); Blocks(&e, j.Claimed, essential) && (reason == "" || stops) {
+			if stops := e.StopsFallback(essential); Blocks(&e, j.Claimed, essential) && !e.SparesJob(user) && (reason == "" || stops) {
 				reason, stopsFallback = e.Reason, stops
 			}
 		}
@@ -132,6 +159,9 @@ func (l *list) reason(j *gate.Job, addresses ...string) (reason string, stopsFal
 func Blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
 	sameCategory := strings.EqualFold(e.Category, j.Category)
 	if e.Channel != j.Channel || (e.Tenant != j.Tenant && !e.AllTenants) || (!sameCategory && e.Category != "") {
+		return false
+	}
+	if slices.ContainsFunc(e.Except, func(name string) bool { return strings.EqualFold(name, j.Category) }) {
 		return false
 	}
 	switch e.Reason {

@@ -5,6 +5,7 @@ package route
 
 import (
 	"context"
+	"errors"
 	"math"
 	"net/http"
 	"net/url"
@@ -80,4 +81,18 @@ func InSeconds(d time.Duration) Seconds { return Seconds((d + time.Second - 1) /
 // Duration clamps s, so that a value outside the library's range cannot overflow into it.
 func (s Seconds) Duration() time.Duration {
 	return time.Duration(max(-1, min(s, math.MaxInt32))) * time.Second
+}
+
+// Refusals returns the validation error in err, or one for each error that it joins.
+func Refusals(err error) (all []*notifyq.InvalidError) {
+	parts := []error{err}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		parts = joined.Unwrap()
+	}
+	for _, part := range parts {
+		if broken, ok := errors.AsType[*notifyq.InvalidError](part); ok {
+			all = append(all, broken)
+		}
+	}
+	return all
 }

@@ -29,6 +29,9 @@ var situations = map[string]func(*job) bool{
 	"a job loses its device": func(j *job) bool {
 		return j.ErrorCode == notifyq.UnreachableNoContact && j.Channel == notifyq.ChannelPush
 	},
+	"an opt-out stops a job by address": func(j *job) bool {
+		return !j.has("user") && j.Reason == notifyq.ReasonSuppressed && j.ErrorCode == "unsubscribe"
+	},
 	"a missing contact starts a fallback": func(j *job) bool {
 		return j.ErrorCode == notifyq.UnreachableNoContact && j.fallback != nil && len(j.fallback.calls) > 0
 	},
@@ -47,6 +50,7 @@ var situations = map[string]func(*job) bool{
 
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,
 	"an opt-in meets a block": nil, "a tenant with users is purged": nil, "a job has a new time zone": nil,
+	"a whole channel is turned off": nil,
 }
 
 func (l *ledger) reach(situation string) { l.reached = append(l.reached, situation) }

@@ -12,11 +12,14 @@ import (
 //	had       a current or past address or device of a user
 //	prefer    a user's latest choice
 //	kept      an unsubscribe of an address may have become a user's choice
+//	muted     a user has turned off a category with its whole channel
+//	left      an erasure has left a user's opt-out at an address
+//	remains   an erasure may have done so
 //	notified  a user has had a notice
 //	version   a notice has replaced its group
 //	item      the state of an inbox item
 //	erasing   a user's erasure must be repeated
-var facts = []string{"category", "user", "token", "had", "prefer", "kept", "notified", "version", "item", "erasing"}
+var facts = []string{"category", "user", "token", "had", "prefer", "kept", "muted", "left", "remains", "notified", "version", "item", "erasing"}
 
 type user struct{ tenant, id string }
 
@@ -112,7 +115,9 @@ func (s settings) turnedOff(u user, name, channel string, certainly bool) bool {
 		return true
 	case !choice.has("on") && (choice.exists() || channel == category.text("channel") && category.has("opt-in")):
 		return true
-	case !certainly && s.find("kept %v category=%s channel=%s", u, name, channel).exists():
+	case s.choseOff(u, name, channel), !certainly && s.mayHaveChosenOff(u, name, channel):
+		return true
+	case !certainly && slices.ContainsFunc(s.had(u, channel), func(to string) bool { return s.remains(u.tenant, to, channel, name) }):
 		return true
 	}
 	return channel != "PUSH" && slices.ContainsFunc(s.had(u, channel), func(to string) bool {

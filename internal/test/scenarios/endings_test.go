@@ -121,7 +121,7 @@ func (l *ledger) suppressed(j *job) bool {
 		return c.answer.suppresses != "" && c.Tenant == j.Tenant && c.job.person() == j.person() && c.job.has("browser")
 	})
 	return endpointRefused || l.ever(func(s settings) bool {
-		return s.suppressed(j, "manual", "stop", "complaint") || !s.essential(j) && s.suppressed(j)
+		return s.suppressed(j, "manual", "stop", "complaint") || !s.essential(j) && (s.suppressed(j) || s.userMayHaveOptedOut(j))
 	})
 }
 
@@ -156,7 +156,7 @@ func (l *ledger) stopsFallback(p, j *job) bool {
 	refusal := p.called(func(c *call) bool { return c.answer.optOut }) || p.reported(func(r *report) bool { return r.optOut })
 	optedOut := l.somewhere(p, func(p *job) bool {
 		return l.ever(func(s settings) bool {
-			return s.pairOptedOut(p) || !s.essential(p) && (refusal || s.suppressed(p, "maybe-opt-out"))
+			return s.pairOptedOut(p) || !s.essential(p) && (refusal || s.suppressed(p, "maybe-opt-out") || s.userMayHaveOptedOut(p))
 		})
 	})
 	turnedOff := p.has("user") && l.runs[l.runAt(j.endedAt())].sometimes(func(s settings) bool {

@@ -344,7 +344,7 @@ var optOuts = []string{"manual", "stop", "unsubscribe", "complaint"}
 
 // optedOut reports whether an opt-out blocks the job.
 func (s settings) optedOut(j *job) bool {
-	return s.suppressed(j, "manual", "stop") || !s.essential(j) && s.suppressed(j, optOuts...)
+	return s.suppressed(j, "manual", "stop") || !s.essential(j) && (s.suppressed(j, optOuts...) || s.userOptedOut(j))
 }
 
 // pairOptedOut reports whether an opt-out at the primary's address also blocks its fallback.

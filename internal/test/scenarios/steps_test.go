@@ -44,7 +44,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"user":     (*runner).putUser, "erase-user": (*runner).eraseUser,
 	"device": (*runner).addDevice, "remove-device": (*runner).removeDevice, "expire-device": (*runner).expireDevice,
 	"notify": (*runner).notify, "replay": (*runner).notify,
-	"prefer": (*runner).prefer, "unsubscribe": (*runner).unsubscribe,
+	"prefer": (*runner).prefer, "mute": (*runner).mute, "unsubscribe": (*runner).unsubscribe,
 	"mark": (*runner).markItem,
 
 	"pause-channel": (*runner).pauseChannel, "resume-channel": (*runner).pauseChannel,
@@ -495,8 +495,9 @@ func (r *runner) suppress(ctx context.Context, s step) (err error) {
 		_, err = list.Add(ctx, entry, op)
 		return r.setWithinCap(ctx, s, err)
 	}
-	entries, _, err := list.List(ctx, notifyq.SuppressionFilter{Channel: channel, Address: to}, 0, "")
-	for _, e := range entries {
+	r.drop(func(fact step) bool { return fact.verb == "left" && fact.text("to") == s.text("to") }) // it may have joined an entry
+	entries, _, err := list.List(ctx, notifyq.SuppressionFilter{Channel: channel, Address: to}, 1000, "")
+	for _, e := range filter(entries, func(e notifyq.Suppression) bool { return e.Provider != "preference" }) {
 		if e.Reason == notifyq.SuppressionComplaint { // it stores its job's category, but blocks the others too
 			e.Category = ""
 		}

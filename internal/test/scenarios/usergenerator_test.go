@@ -52,6 +52,25 @@ var userSteps = []feature{
 	},
 	func(g *generator) string { return g.prefer(g.notice("fallback"), "") },
 	func(g *generator) string {
+		n := g.notice("delay")
+		mute := fmt.Sprintf("mute %v channel=%s", userOf(n), n.text("channel"))
+		return mute + "\n" + g.pick("", "", mute+" on", g.prefer(n, "on"))
+	},
+	func(g *generator) string { // an opt-out, perhaps an erasure and an import, and then a notice and a job by address
+		n := g.notice()
+		u, at := userOf(n), fmt.Sprintf("to=%s channel=%s", n.text("to"), n.text("channel"))
+		g.add(g.pick(g.prefer(n, ""), fmt.Sprintf("mute %v channel=%s", u, n.text("channel"))))
+		if erase := g.pick("", fmt.Sprintf("erase-user %v", u), fmt.Sprintf("erase tenant=%s %s", u.tenant, at)); erase != "" {
+			g.add(erase)
+			u.id = g.pick(userIDs...)
+			g.add(fmt.Sprintf("user %v EMAIL=%s SMS=%[2]s zone=UTC", u, n.text("to")))
+		}
+		g.notify(u, n.text("category"), "")
+		g.add(fmt.Sprintf("send key=r%d tenant=%s category=%s %s", len(g.sent)+1, u.tenant, n.text("category"), at))
+		g.sent = append(g.sent, g.script[len(g.script)-1])
+		return ""
+	},
+	func(g *generator) string {
 		n := g.notice("fallback")
 		g.notify(userOf(n), n.text("category"), "")
 		without := filter(newStep("%s", g.put(userOf(n))).args, func(arg string) bool { return argName(arg) != n.text("channel") })

@@ -88,7 +88,8 @@ func (r *runner) keepOptOuts(ctx context.Context, matches func(owner user, chann
 	for _, fact := range now.all("had") {
 		owner, channel, to := userOf(fact), fact.text("channel"), fact.text("to")
 		for _, name := range append([]string{""}, categories...) {
-			if channel != "PUSH" && matches(owner, channel, to) && now.suppressedAt(owner.tenant, to, channel, name, "unsubscribe") {
+			listed := now.suppressedAt(owner.tenant, to, channel, name, "unsubscribe") || now.remains(owner.tenant, to, channel, name)
+			if channel != "PUSH" && listed && matches(owner, channel, to) {
 				r.note(ctx, "kept %v category=%s channel=%s", owner, name, channel)
 			}
 		}
@@ -160,6 +161,9 @@ func (r *runner) prefer(ctx context.Context, s step) error {
 	if err != nil {
 		return err
 	}
+	if s.has("on") {
+		r.mayLift(ctx, u, channel)
+	}
 	_, err = r.usersOf(u).SetPreferences(ctx, u.id, users.Preference{Category: name, Channel: notifyq.Channel(channel), Enabled: s.has("on")})
 	switch {
 	case !now.knows(u):
@@ -168,6 +172,9 @@ func (r *runner) prefer(ctx context.Context, s step) error {
 		return refusedIf(true, notifyq.ErrInvalid, err)
 	case err != nil || !s.has("on"):
 		return cmp.Or(err, r.set(ctx, s))
+	}
+	if !now.essentialCategory(name) {
+		r.drop(func(fact step) bool { return fact.verb == "muted" && fact.sameTarget(s) })
 	}
 	for _, to := range now.had(u, channel) {
 		if holders := now.holders(u.tenant, channel, to); slices.Contains(holders, u) || holders == nil && channel != "PUSH" {
@@ -225,6 +232,8 @@ func (r *runner) eraseContacts(ctx context.Context, s step) {
 	channel, to := s.text("channel"), s.text("to")
 	inTenant := func(fact step) bool { return !s.has("tenant") || fact.text("tenant") == s.text("tenant") }
 	r.keepOptOuts(ctx, func(_ user, hadOn, had string) bool { return hadOn == channel && had == to })
+	contacts := filter(r.current().all("had"), func(had step) bool { return inTenant(had) && had.text("channel") == channel && had.text("to") == to })
+	r.leaveOptOuts(ctx, r.current(), contacts, func(user) bool { return true })
 	for _, u := range filter(r.current().all("user"), inTenant) {
 		r.note(ctx, "%v", step{u.verb, filter(u.args, func(arg string) bool { return arg != channel+"="+to })})
 	}
@@ -240,7 +249,11 @@ func (r *runner) eraseUser(ctx context.Context, s step) error {
 	r.keepOptOuts(ctx, func(owner user, channel, to string) bool {
 		return owner != u && slices.Contains(now.had(u, channel), to)
 	})
+	contacts := filter(now.all("had"), func(had step) bool {
+		return had.text("tenant") == u.tenant && slices.Contains(now.had(u, had.text("channel")), had.text("to"))
+	})
 	erased, err := r.usersOf(u).Erase(ctx, u.id, op)
+	r.leaveOptOuts(ctx, now, contacts, func(owner user) bool { return owner == u })
 	var jobs, perhaps []uuid.UUID
 	for _, req := range filter(r.requests, func(req *request) bool { return req.text("tenant") == u.tenant }) {
 		if userOf(req.step) == u {
