@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"reflect"
 	"time"
 
@@ -95,16 +96,23 @@ func (c *Client) cancelFallback(ctx context.Context, q store.Querier, primary *J
 // with [ReasonCancelRequested] and gets no further attempt.
 //
 // If the job has failed or bounced, or its fallback is in flight, CancelByKey stops and returns the unfinished fallback instead.
+//
+// The key of a notice causes [ErrNotFound], with a message that refers to Retract of package users.
 func (c *Client) CancelByKey(ctx context.Context, key string, op Operation) (job Job, err error) {
 	if job, err = c.cancelByKey(ctx, ownTx, key, op); errors.Is(err, ErrNotFound) {
 		t := c.target("", "")
 		if c.tenant == nil {
 			t.NoTenant = "No tenant was given, so only jobs without a tenant were searched. Name the key's tenant."
 		}
+		if errors.Is(err, errNoticeKey) {
+			t = diagnose.Target{Evident: "This key belongs to a notice. Use Retract of package users, or POST /notices/retract."}
+		}
 		c.warn(ctx, "cancel", t)
 	}
 	return job, err
 }
+
+var errNoticeKey = fmt.Errorf("%w: the key belongs to a notice; use Retract of package users", ErrNotFound)
 
 // CancelByKeyTx is like [Client.CancelByKey] but runs in tx. The job's row stays locked until tx ends.
 func (c *Client) CancelByKeyTx(ctx context.Context, tx pgx.Tx, key string, op Operation) (Job, error) {
@@ -121,6 +129,11 @@ func (c *Client) cancelByKey(ctx context.Context, tx callerTx, key string, op Op
 		name: "cancel", op: op, check: checkName("IdempotencyKey", key, MaxIdempotencyKeyBytes),
 		run: func(q store.Querier) (Job, error) {
 			job, err := c.only(c.store.JobByKey(ctx, q, c.tenantName(), key))
+			if errors.Is(err, ErrNotFound) {
+				if isNotice, failed := c.store.IsNotice(ctx, q, c.tenantName(), key); isNotice || failed != nil {
+					err = cmp.Or(failed, errNoticeKey)
+				}
+			}
 			if err != nil {
 				return Job{}, err
 			}

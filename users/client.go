@@ -39,6 +39,9 @@ type Config struct {
 	Retention time.Duration
 	// Origins lists up to 100 other sites, such as "https://app.example.com", whose scripts may call [Client.Handler]. "*" allows all.
 	Origins []string
+	// ShowKeys lets users of [Client.Handler] see their items' keys and groups, and select items by them. Set it only if those
+	// reveal nothing that is private.
+	ShowKeys bool
 }
 
 // Client manages users and notifies them. It is safe for concurrent use, unless it came from [Client.In] or [Client.InSQL].

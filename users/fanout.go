@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/hex"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -22,6 +23,7 @@ type fanOut struct {
 	q           store.Querier
 	n           *Notice
 	fingerprint []byte
+	secrets     []byte // an unkeyed hash of sensitive contents, which must not be stored
 
 	now       time.Time // by the database clock
 	category  Category
@@ -32,6 +34,7 @@ type fanOut struct {
 	reused    bool         // somebody had a different notice with the key
 	replaces  bool         // it is the first call of a notice with Replace
 	outdated  bool         // a newer notice has replaced it
+	retracted bool
 	payloads  payloads
 
 	jobIDs, fallbackIDs []uuid.UUID
@@ -45,10 +48,11 @@ type addressee struct {
 	ref      uuid.UUID
 	contacts []contact // newest first
 	replayed bool
+	hash     []byte // see sensitiveHash
 
 	notice            uuid.UUID
 	sendAt, expiresAt time.Time
-	dueAt             time.Time
+	createdAt, dueAt  time.Time
 	item              []byte // for the inbox
 	jobs              []plannedJob
 	numbered          int // jobs that have been given a key
@@ -56,10 +60,14 @@ type addressee struct {
 }
 
 func (f *fanOut) run(ctx context.Context) error {
-	err := f.load(ctx)
+	err := f.checkRetracted(ctx)
 	if err == nil {
-		err = f.addVersion(ctx)
+		err = f.load(ctx)
 	}
+	if err != nil || f.retracted {
+		return err
+	}
+	err = f.addVersion(ctx)
 	if err == nil && (len(f.fresh) > 0 || f.replaces) { // expand also validates the times
 		err = f.expand(ctx)
 	}
@@ -111,34 +119,44 @@ const (
 select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL + `) from @user_categories c where c.name = any($1::text[])`
 
 	addresseesSQL = `
-select u.id, u.ref, u.name, u.locale, u.time_zone, ` + contactsSQL + `,
-       (select n.fingerprint from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = $3)
+select u.id, u.ref, u.name, u.locale, u.time_zone, u.secret, ` + contactsSQL + `, n.fingerprint, n.sensitive_hash
   from unnest($2::text[]) x (id)
- cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id and not u.erasing for key share) u`
+ cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id and not u.erasing for key share) u
+  left join lateral (select * from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = $3 offset 0) n on true`
 )
+
+func (f *fanOut) loadCategory(ctx context.Context) (declared bool, err error) {
+	var definition string
+	err = f.c.query(ctx, f.q, noticeCategorySQL, []any{[]string{f.n.Category}}, []any{&f.now, &definition, &f.essential}, func() error {
+		return json.Unmarshal([]byte(definition), &f.category)
+	})
+	return definition != "", err
+}
+
+// differs compares the notice with a user's record. Releases before 0.5.0 stored no hash of sensitive contents.
+func (f *fanOut) differs(a *addressee, fingerprint, hash []byte) bool {
+	return !bytes.Equal(fingerprint, f.fingerprint) || len(hash) > 0 && !bytes.Equal(hash, a.hash)
+}
 
 // load reads the category and locks the users.
 func (f *fanOut) load(ctx context.Context) error {
 	c := f.c
-	var definition string
-	err := c.query(ctx, f.q, noticeCategorySQL, []any{[]string{f.n.Category}}, []any{&f.now, &definition, &f.essential}, func() error {
-		return json.Unmarshal([]byte(definition), &f.category)
-	})
+	declared, err := f.loadCategory(ctx)
 	if err != nil {
 		return err
 	}
 	f.known = make(map[string]*addressee, len(f.n.To))
 	var row addressee
 	var contacts []string
-	var earlier []byte
-	targets := []any{&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &contacts, &earlier}
+	var secret, earlier, hash []byte
+	targets := []any{&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &contacts, &earlier, &hash}
 	ids := slices.Compact(slices.Sorted(slices.Values(f.n.To)))
 	err = c.query(ctx, f.q, addresseesSQL, []any{c.tenant, ids, f.n.Key}, targets, func() error {
 		a := row
 		a.contacts, a.replayed, f.known[a.ID] = parseContacts(contacts), earlier != nil, &a
-		if !a.replayed {
+		if a.hash = f.sensitiveHash(secret); !a.replayed {
 			f.fresh = append(f.fresh, &a)
-		} else if !bytes.Equal(earlier, f.fingerprint) {
+		} else if f.differs(&a, earlier, hash) {
 			f.reused = true
 		}
 		return nil
@@ -148,7 +166,7 @@ func (f *fanOut) load(ctx context.Context) error {
 		return err
 	case f.reused:
 		return notifyq.ErrKeyReused
-	case definition != "":
+	case declared:
 	case len(f.fresh) == len(f.known):
 		return invalid("Category", "must be declared before it is used")
 	default: // a repeat after the category was deleted
@@ -175,26 +193,23 @@ func (f *fanOut) checkTimes() error {
 	switch {
 	case !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now):
 		return invalid("ExpiresAt", "must be in the future")
-	case n.Sensitive || f.category.via(Inbox) == nil || n.SendAt.IsZero():
-	case n.Local || n.SendAt.After(f.now.Add(time.Minute)): // the caller's clock may be ahead
-		return invalid("SendAt", "cannot be used with a category that has the channel INBOX, whose items appear at once")
+	case f.category.via(Inbox) != nil && n.SendAt.After(f.now.Add(notifyq.Horizon)): // there may be no job to refuse it
+		return invalid("SendAt", "must be at most 365 days ahead")
 	}
 	return nil
 }
 
 // plan chooses a user's jobs and renders the inbox item.
 func (f *fanOut) plan(a *addressee) (err error) {
-	a.notice, a.dueAt = noticeID(f.now), f.now
+	a.notice, a.createdAt, a.dueAt = noticeID(f.now), f.now, f.now
 	if a.sendAt, a.expiresAt = f.n.timesIn(a.TimeZone); !a.sendAt.After(f.now) {
 		a.sendAt = time.Time{}
 	}
 	for i := range f.category.Via {
-		switch via := &f.category.Via[i]; {
-		case via.Channel != Inbox:
+		if via := &f.category.Via[i]; via.Channel == Inbox {
+			err = f.planItem(a, via)
+		} else {
 			f.planJobs(a, via)
-		case !f.n.Sensitive && f.allows(a, Inbox):
-			a.item, err = f.payloads.item(&a.User)
-			a.reached = a.item != nil
 		}
 	}
 	return err
@@ -214,29 +229,35 @@ func noticeID(now time.Time) uuid.UUID {
 const (
 	// A conflict waits for the other transaction, so of concurrent repeats only one stores jobs.
 	recordNoticesSQL = `
-insert into @user_notices (tenant, key, category, fingerprint, created_at, ref, id, due_at, content)
-select $1::text, $2::text, $3::text, $4::bytea, $5::timestamptz, x.ref::uuid, x.id::uuid, x.due_at::timestamptz, nullif(x.content, '')::jsonb
-  from unnest($6::text[], $7::text[], $8::text[], $9::text[]) x (ref, id, due_at, content)
+insert into @user_notices (tenant, key, category, fingerprint, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash)
+select $1::text, $2::text, $3::text, $4::bytea, $5::text, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
+       nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex')
+  from unnest($6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[])
+       x (ref, id, created_at, due_at, content, scheduled, hash)
 on conflict (tenant, ref, key) do nothing
 returning ref`
 
-	keyReusedSQL = `
-select true from unnest($2::text[]) x (ref)
- cross join lateral (select n.fingerprint from @user_notices n where n.tenant = $1 and n.ref = x.ref::uuid and n.key = $3 offset 0) n
- where n.fingerprint <> $4 limit 1`
+	earlierNoticesSQL = `
+select x.ref, n.fingerprint, n.sensitive_hash from unnest($2::text[]) x (ref)
+ cross join lateral (select * from @user_notices n where n.tenant = $1 and n.ref = x.ref::uuid and n.key = $3 offset 0) n`
 )
 
 // record stores the replay records and inbox items. It drops the users whom a concurrent call has notified.
 func (f *fanOut) record(ctx context.Context) error {
 	c := f.c
 	var rows columns
-	lost := make(map[string]bool, len(f.fresh))
+	lost := make(map[string]*addressee, len(f.fresh))
 	for _, a := range f.fresh {
-		rows.add(a.ref.String(), a.notice.String(), a.dueAt.UTC().Format(time.RFC3339Nano), string(a.item))
-		lost[a.ref.String()] = true
+		shown, scheduled := string(a.item), ""
+		if a.createdAt.After(f.now) {
+			shown, scheduled = "", shown
+		}
+		rows.add(a.ref.String(), a.notice.String(), a.createdAt.UTC().Format(time.RFC3339Nano), a.dueAt.UTC().Format(time.RFC3339Nano),
+			shown, scheduled, hex.EncodeToString(a.hash))
+		lost[a.ref.String()] = a
 	}
 	var ref string
-	err := c.query(ctx, f.q, recordNoticesSQL, rows.args(c.tenant, f.n.Key, f.n.Category, f.fingerprint, f.now), []any{&ref}, func() error {
+	err := c.query(ctx, f.q, recordNoticesSQL, rows.args(c.tenant, f.n.Key, f.n.Category, f.fingerprint, f.n.Group), []any{&ref}, func() error {
 		delete(lost, ref)
 		return nil
 	})
@@ -244,10 +265,14 @@ func (f *fanOut) record(ctx context.Context) error {
 		return err
 	}
 	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool {
-		a.replayed = lost[a.ref.String()]
+		a.replayed = lost[a.ref.String()] != nil
 		return a.replayed
 	})
-	err = c.query(ctx, f.q, keyReusedSQL, []any{c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key, f.fingerprint}, []any{&f.reused}, nil)
+	var earlier, hash []byte
+	err = c.query(ctx, f.q, earlierNoticesSQL, []any{c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key}, []any{&ref, &earlier, &hash}, func() error {
+		f.reused = f.reused || f.differs(lost[ref], earlier, hash)
+		return nil
+	})
 	if err == nil && f.reused {
 		return notifyq.ErrKeyReused
 	}
@@ -256,7 +281,7 @@ func (f *fanOut) record(ctx context.Context) error {
 
 // result lists the users in the order of Notice.To, and logs those who point to a mistake.
 func (f *fanOut) result(ctx context.Context) Result {
-	r, listed, unknown := Result{Jobs: f.jobIDs}, make(map[string]bool, len(f.n.To)), 0
+	r, listed, unknown := Result{Jobs: f.jobIDs, Retracted: f.retracted}, make(map[string]bool, len(f.n.To)), 0
 	for _, id := range f.n.To {
 		switch a := f.known[id]; {
 		case listed[id]:

@@ -339,28 +339,54 @@ func inboxParams(rawQuery string) (p InboxParams, err error) {
 	}
 	for name, values := range query {
 		switch value := values[0]; {
-		case !slices.Contains([]string{"cursor", "limit", "unread", "archived"}, name):
-			return p, invalid("query", "must have only these parameters: cursor, limit, unread, archived")
+		case !slices.Contains([]string{"cursor", "limit", "unread", "archived", "key", "group", "category"}, name):
+			return p, invalid("query", "must have only these parameters: cursor, limit, unread, archived, key, group, category")
 		case len(values) > 1:
 			return p, invalid(name, "must not be repeated")
 		case name == "limit":
 			if p.Limit, err = strconv.Atoi(value); err != nil || p.Limit == 0 {
 				return p, invalid(name, "must be between 1 and 100")
 			}
-		case name != "cursor" && value != "true" && value != "false":
-			return p, invalid(name, "must be true or false")
+		case name == "unread" || name == "archived":
+			if value != "true" && value != "false" {
+				return p, invalid(name, "must be true or false")
+			}
+		case name != "cursor" && value == "":
+			return p, invalid(name, "must not be empty")
 		}
 	}
 	p.Cursor, p.Unread, p.Archived = query.Get("cursor"), query.Get("unread") == "true", query.Get("archived") == "true"
+	p.Key, p.Group, p.Category = query.Get("key"), query.Get("group"), query.Get("category")
 	return p, nil
+}
+
+// checkHidden refuses to select by what users may not see, because the result would confirm a guess.
+func (h *handler) checkHidden(key, group string) error {
+	const rule = "must be omitted, because the server hides keys and groups; see Config.ShowKeys or USERS_SHOW_KEYS"
+	switch {
+	case h.c.cfg.ShowKeys:
+	case key != "":
+		return invalid("key", rule)
+	case group != "":
+		return invalid("group", rule)
+	}
+	return nil
 }
 
 func (h *handler) inbox(w http.ResponseWriter, r *http.Request, s session) error {
 	p, err := inboxParams(r.URL.RawQuery)
-	if err != nil {
+	if err := cmp.Or(err, h.checkHidden(p.Key, p.Group)); err != nil {
 		return err
 	}
-	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (InboxPage, error) { return s.c.Inbox(ctx, s.id, p) })
+	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (InboxPage, error) {
+		page, err := s.c.Inbox(ctx, s.id, p)
+		if !h.c.cfg.ShowKeys {
+			for i := range page.Items {
+				page.Items[i].Key, page.Items[i].Group = "", ""
+			}
+		}
+		return page, err
+	})
 }
 
 func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error {
@@ -376,8 +402,11 @@ func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error 
 		var selection Selection
 		err = decodeBody(body, member{name: "state", into: &state, rule: "must be a string"},
 			member{name: "ids", into: &selection.IDs, rule: "must be an array of item IDs", most: maxMarkedIDs},
-			member{name: "upTo", into: &selection.UpTo, rule: "must be a string"})
-		if err == nil {
+			member{name: "upTo", into: &selection.UpTo, rule: "must be a string"},
+			member{name: "key", into: &selection.Key, rule: "must be a string"},
+			member{name: "group", into: &selection.Group, rule: "must be a string"},
+			member{name: "category", into: &selection.Category, rule: "must be a string"})
+		if err = cmp.Or(err, h.checkHidden(selection.Key, selection.Group)); err == nil {
 			m.Changed, err = s.c.Mark(ctx, s.id, state, selection)
 		}
 		return m, err

@@ -30,7 +30,9 @@ func TestATokenOpensOnlyItsUsersInbox(t *testing.T) {
 	var page InboxPage
 	w := s.call(token, "GET /me/inbox?unread=true&limit=1", "")
 	require.NoError(t, json.Unmarshal(w.Body.Bytes(), &page))
-	require.Equal(t, s.page(InboxParams{Unread: true}), page)
+	want := s.page(InboxParams{Unread: true})
+	want.Items[0].Key = "" // hidden from browsers
+	require.Equal(t, want, page)
 	require.Equal(t, "no-store", w.Header().Get("Cache-Control"))
 	require.Contains(t, s.call(namesake, "GET /me/inbox", "").Body.String(), `"items":[]`)
 	mark := fmt.Sprintf("\ufeff"+`{"state": "read", "ids": [%q], "upTo": null}`, page.Items[0].ID)

@@ -6,7 +6,10 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -15,6 +18,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // Values of user_notices.state. Each implies the ones before it.
@@ -27,9 +31,9 @@ const (
 
 const (
 	// maxCount caps the counts, so that their cost does not grow with the inbox.
-	maxCount     = 100
-	maxPageItems = 100
-	maxMarkedIDs = 1000
+	maxCount, maxCountSQL = 100, "100"
+	maxPageItems          = 100
+	maxMarkedIDs          = 1000
 )
 
 // Item is an entry of a user's inbox. Its texts are plain text, and must be escaped for display.
@@ -44,6 +48,25 @@ type Item struct {
 	Seen     bool `json:"seen"`
 	Read     bool `json:"read"`
 	Archived bool `json:"archived"`
+	// Key and Group are those of the notice. Browsers see them only with Config.ShowKeys.
+	Key   string `json:"key,omitempty"`
+	Group string `json:"group,omitempty"`
+	// Data is the member "data" of Notice.Extra[Inbox], or of the template's part "json". It is never Notice.Data.
+	Data ItemData `json:"data,omitempty"`
+}
+
+// ItemData is the text of a JSON value, or empty. It is like [json.RawMessage], but comparable.
+type ItemData string
+
+// MarshalJSON returns d, or null if d is empty.
+func (d ItemData) MarshalJSON() ([]byte, error) { return []byte(cmp.Or(d, "null")), nil }
+
+// UnmarshalJSON sets d to a value other than null.
+func (d *ItemData) UnmarshalJSON(value []byte) error {
+	if string(value) != "null" {
+		*d = ItemData(value)
+	}
+	return nil
 }
 
 // InboxParams selects a page of [Client.Inbox]. The zero value selects the 20 newest items that are not archived.
@@ -54,6 +77,8 @@ type InboxParams struct {
 	Limit int
 	// Cursor is the NextCursor of the previous page.
 	Cursor string
+	// Key, Group or Category selects only the items that have it. At most one may be set.
+	Key, Group, Category string
 }
 
 // InboxPage is a page of items, newest first.
@@ -65,7 +90,7 @@ type InboxPage struct {
 	Unread int `json:"unread"`
 	Unseen int `json:"unseen"`
 	// UpTo stands for the inbox as it was when the page was read; see [Selection]. It is set only on the first page, and not
-	// for archived items.
+	// for archived items or with a key, group or category.
 	UpTo string `json:"upTo,omitempty"`
 }
 
@@ -87,22 +112,66 @@ type Selection struct {
 	// UpTo is the InboxPage.UpTo of the page that the user saw. It selects the items on all pages of that list, except those
 	// that have arrived since.
 	UpTo string
+	// Key, Group or Category selects all items that have it.
+	Key, Group, Category string
 }
 
-// One snapshot supplies the page and the newest items of each unread state. Each state is a range of the index.
-const inboxSQL = `
-select true, p.id, p.state, p.category, p.created_at,
-       coalesce(p.content ->> 'title', ''), coalesce(p.content ->> 'body', ''), coalesce(p.content ->> 'url', '')
-  from (select n.* from unnest($2::smallint[]) s (state)
-         cross join lateral (select n.id, n.state, n.category, n.created_at, n.content from @user_notices n
-                              where n.ref = $1::uuid and n.state = s.state and n.id < $3::uuid and n.content is not null
-                              order by n.id desc limit $4) n
-         order by n.id desc limit $4) p
+// Each of these selects up to $4 items of the user $1, before the ID $3, in each of the states $2. Each state is a range of an
+// index, which the order determines. $5 is the tenant, and $6 is the filter's value.
+const (
+	eachStateSQL = ` from unnest($2::smallint[]) s (state) cross join lateral (select n.* from `
+	inStateSQL   = ` n where n.ref = $1::uuid and n.state = s.state and n.id < $3::uuid and n.content is not null`
+
+	allItemsSQL = eachStateSQL + `@user_notices` + inStateSQL + ` order by n.id desc limit $4) n`
+	keyItemsSQL = eachStateSQL + `(select * from @user_notices n where n.tenant = $5 and n.ref = $1::uuid and n.key = $6 offset 0)` +
+		inStateSQL + ` limit $4) n`
+	groupItemsSQL = eachStateSQL + `@user_notices` + inStateSQL + `
+   and n.tenant = $5 and n.group_name = any(array[$6::text]) and n.group_name <> '' order by n.group_name desc, n.id desc limit $4) n`
+	categoryItemsSQL = eachStateSQL + `@user_notices` + inStateSQL + `
+   and n.tenant = $5 and n.category = any(array[$6::text]) and n.category <> '' order by n.category desc, n.id desc limit $4) n`
+)
+
+// One snapshot supplies the page and the newest items of each unread state.
+const (
+	pageSQL = `
+select true, p.id, p.state, p.category, p.created_at, coalesce(p.content ->> 'title', ''), coalesce(p.content ->> 'body', ''),
+       coalesce(p.content ->> 'url', ''), p.key, coalesce(p.group_name, ''), coalesce(p.content ->> 'data', '')
+  from (select n.*`
+	countsSQL = ` order by n.id desc limit $4) p
 union all
-select false, n.id, n.state, '', null, '', '', ''
+select false, n.id, n.state, '', null, '', '', '', '', '', ''
   from unnest('{0,1}'::smallint[]) s (state)
  cross join lateral (select n.id, n.state from @user_notices n
-                      where n.ref = $1::uuid and n.state = s.state and n.content is not null order by n.id desc limit $5) n`
+                      where n.ref = $1::uuid and n.state = s.state and n.content is not null order by n.id desc limit ` + maxCountSQL + `) n`
+
+	inboxSQL                         = pageSQL + allItemsSQL + countsSQL
+	listKeySQL, findKeySQL           = pageSQL + keyItemsSQL + countsSQL, `select n.id` + keyItemsSQL
+	listGroupSQL, findGroupSQL       = pageSQL + groupItemsSQL + countsSQL, `select n.id` + groupItemsSQL
+	listCategorySQL, findCategorySQL = pageSQL + categoryItemsSQL + countsSQL, `select n.id` + categoryItemsSQL
+)
+
+// A filter selects items by key, group or category. If args is nil, it selects all.
+type filter struct {
+	listSQL, findSQL string
+	args             []any
+}
+
+func (c *Client) newFilter(key, group, category string) (filter, error) {
+	const rule = "must not be combined with another of key, group and category"
+	switch {
+	case key != "" && group+category != "":
+		return filter{}, invalid("Key", rule)
+	case group != "" && category != "":
+		return filter{}, invalid("Group", rule)
+	case key != "":
+		return filter{listKeySQL, findKeySQL, []any{c.tenant, key}}, c.core.CheckName("Key", key, maxKeyBytes)
+	case group != "":
+		return filter{listGroupSQL, findGroupSQL, []any{c.tenant, group}}, c.core.CheckName("Group", group, maxGroupBytes)
+	case category != "":
+		return filter{listCategorySQL, findCategorySQL, []any{c.tenant, category}}, c.core.CheckChannel("Category", category)
+	}
+	return filter{listSQL: inboxSQL}, nil
+}
 
 // check returns the states that p selects, and the ID before which its page starts.
 func (p *InboxParams) check() (states []int16, before uuid.UUID, err error) {
@@ -133,17 +202,26 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 	if err != nil {
 		return InboxPage{}, err
 	}
+	only, err := c.newFilter(p.Key, p.Group, p.Category)
+	if err != nil {
+		return InboxPage{}, err
+	}
 	page := InboxPage{Items: []Item{}}
 	var unread []uuid.UUID
 	err = c.readUser(ctx, "list inbox", id, func(q store.Querier, u signer) error {
+		if err := c.showDue(ctx, q, u.ref); err != nil {
+			return err
+		}
 		var item Item
 		var listed bool
+		var data string
 		var state int16
 		var created pgtype.Timestamptz
-		targets := []any{&listed, &item.ID, &state, &item.Category, &created, &item.Title, &item.Body, &item.URL}
-		return c.query(ctx, q, inboxSQL, []any{u.ref, states, before, p.Limit + 1, maxCount}, targets, func() error {
+		targets := []any{&listed, &item.ID, &state, &item.Category, &created, &item.Title, &item.Body, &item.URL, &item.Key, &item.Group, &data}
+		return c.query(ctx, q, only.listSQL, append([]any{u.ref, states, before, p.Limit + 1}, only.args...), targets, func() error {
 			if listed {
 				item.CreatedAt, item.Seen, item.Read, item.Archived = created.Time.UTC(), state >= stateSeen, state >= stateRead, state == stateArchived
+				item.Data = ItemData(data)
 				page.Items = append(page.Items, item)
 			} else if unread = append(unread, item.ID); state == stateUnseen {
 				page.Unseen++
@@ -159,7 +237,7 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 	if page.Unread = min(len(unread), maxCount); len(page.Items) > p.Limit {
 		page.Items, page.NextCursor = page.Items[:p.Limit], encodeIDs(page.Items[p.Limit-1].ID)
 	}
-	if p.Cursor == "" && !p.Archived {
+	if p.Cursor == "" && !p.Archived && only.args == nil {
 		var newest uuid.UUID // bounds the read items
 		if len(page.Items) > 0 && !p.Unread {
 			newest = page.Items[0].ID
@@ -230,10 +308,10 @@ func newMarking(state State, s Selection) (m marking, err error) {
 	default:
 		return m, invalid("State", "must be seen, read, unread or archived")
 	}
-	listed := decodeIDs(s.UpTo, 1, 1+maxCount)
+	listed, filtered := decodeIDs(s.UpTo, 1, 1+maxCount), s.Key+s.Group+s.Category != ""
 	switch m.ids = s.IDs; {
-	case (len(s.IDs) == 0) == (s.UpTo == ""):
-		return m, invalid("IDs", "must have at least one entry, or else be omitted for upTo")
+	case filtered && (len(s.IDs) > 0 || s.UpTo != ""), !filtered && (len(s.IDs) == 0) == (s.UpTo == ""):
+		return m, invalid("IDs", "must have at least one entry, or else be omitted for one of upTo, key, group and category")
 	case len(s.IDs) > maxMarkedIDs:
 		return m, tooMany("IDs", maxMarkedIDs)
 	case slices.Contains(s.IDs, uuid.Nil): // also a null in JSON
@@ -258,12 +336,18 @@ func newMarking(state State, s Selection) (m marking, err error) {
 // state or one that implies it. An unknown user causes [notifyq.ErrNotFound].
 func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) (changed int, err error) {
 	m, err := newMarking(state, s)
-	if err := cmp.Or(c.checkID("ID", id), err); err != nil {
+	only, badFilter := c.newFilter(s.Key, s.Group, s.Category)
+	if err := cmp.Or(c.checkID("ID", id), err, badFilter); err != nil {
 		return 0, err
 	}
 	err = c.atomically(ctx, "mark items", func(q store.Querier) error {
 		changed = 0
 		ref, err := c.lockUser(ctx, q, id)
+		if err == nil && only.args != nil {
+			if err = c.showDue(ctx, q, ref); err == nil {
+				m.ids, err = c.ids(ctx, q, only.findSQL, append([]any{ref, m.from, uuid.Max, math.MaxInt32}, only.args...)...)
+			}
+		}
 		mark := func(needed bool, sql string, args ...any) {
 			var n int
 			if needed && err == nil {
@@ -282,26 +366,34 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 	return changed, nil
 }
 
-// skipRead cancels a job whose inbox item has been read, and removes such items from a digest. It must run before rendering.
+// skipRead cancels a job whose inbox item has been read, and removes read and retracted items from a digest. It must run before
+// rendering.
 func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
-	if d.User == "" || d.Sensitive || !h.unlessRead(d.Category, d.Channel) { // a sensitive job has no item
+	unlessRead := h.unlessRead(d.Category, d.Channel)
+	if d.User == "" || d.Sensitive || !unlessRead && len(d.Items) == 0 { // a sensitive job has no item
 		return nil
 	}
-	var readAt map[uuid.UUID]time.Time
+	var gone map[uuid.UUID]obsolete
 	err := h.c.read(ctx, "check for read items", func(q store.Querier) (err error) {
-		readAt, err = h.c.readJobs(ctx, q, d)
+		gone, err = h.c.obsoleteJobs(ctx, q, d, unlessRead)
 		return err
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case len(readAt) >= max(len(d.Items), 1):
-		return notifyq.Skip("read")
 	}
-	// Later reads are ignored, because vendors require the same content in every attempt.
+	if len(gone) >= max(len(d.Items), 1) {
+		for o := range maps.Values(gone) {
+			if !o.retracted {
+				return notifyq.Skip("read")
+			}
+		}
+		return notifyq.Skip(notifyq.ReasonRetracted)
+	}
+	// Later reads are ignored, because vendors require the same content in every attempt. A retraction outranks that: a vendor
+	// compares the content with an attempt that it has accepted, so its refusal loses no message.
 	kept := slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
-		at, read := readAt[item.ID]
-		return read && at.Before(d.FirstAttemptAt)
+		o, ok := gone[item.ID]
+		return o.retracted || ok && o.readAt.Before(d.FirstAttemptAt)
 	})
 	if len(kept) == len(d.Items) {
 		return nil
@@ -321,16 +413,20 @@ const (
 select j.id, coalesce((select p.idempotency_key from @notifications p where p.id = j.fallback_for), j.idempotency_key, '')
   from @notifications j where j.id = any($1::text[]::uuid[])`
 	// An item that was marked as unread again still counts as read, because the user knows it.
-	readNoticesSQL = `
-select n.id, n.read_at from @users u
- cross join lateral (select n.id, n.read_at from @user_notices n
-                      where n.ref = u.ref and n.state = any('{1,2,3}'::smallint[]) and n.id = any($3::text[]::uuid[]) and n.content is not null
-                     offset 0) n
- where u.tenant = $1 and u.id = $2 and n.read_at is not null`
+	obsoleteNoticesSQL = `
+select x.key, n.read_at, n.retracted_at is not null from @users u cross join unnest($3::text[]) x (key)
+ cross join lateral (select * from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = x.key offset 0) n
+ where u.tenant = $1 and u.id = $2 and (n.retracted_at is not null or $4::boolean and n.read_at is not null)`
 )
 
-// readJobs returns when the inbox item of d, or of each item of a digest, was first read. It omits the others.
-func (c *Client) readJobs(ctx context.Context, q store.Querier, d *notifyq.Delivery) (map[uuid.UUID]time.Time, error) {
+// obsolete says why a job need not be sent.
+type obsolete struct {
+	readAt    time.Time // when its inbox item was first read
+	retracted bool
+}
+
+// obsoleteJobs returns d, or the items of a digest, if their notices were retracted or, with unlessRead, read.
+func (c *Client) obsoleteJobs(ctx context.Context, q store.Querier, d *notifyq.Delivery, unlessRead bool) (map[uuid.UUID]obsolete, error) {
 	var ids, notices []string
 	for _, item := range d.Items {
 		ids = append(ids, item.ID.String())
@@ -340,22 +436,54 @@ func (c *Client) readJobs(ctx context.Context, q store.Querier, d *notifyq.Deliv
 	}
 	var id uuid.UUID
 	var key string
-	jobs := map[uuid.UUID][]uuid.UUID{} // by notice
+	jobs := map[string][]uuid.UUID{} // by the notice's key
 	err := c.query(ctx, q, noticeKeysSQL, []any{ids}, []any{&id, &key}, func() error {
-		notice := noticeOf(key)
-		jobs[notice], notices = append(jobs[notice], id), append(notices, notice.String())
+		notice := noticeKeyOf(key)
+		jobs[notice], notices = append(jobs[notice], id), append(notices, notice)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	var at pgtype.Timestamptz
-	readAt := map[uuid.UUID]time.Time{}
-	err = c.query(ctx, q, readNoticesSQL, []any{d.Tenant, d.User, notices}, []any{&id, &at}, func() error {
-		for _, job := range jobs[id] {
-			readAt[job] = at.Time
+	var retracted bool
+	gone := map[uuid.UUID]obsolete{}
+	err = c.query(ctx, q, obsoleteNoticesSQL, []any{d.Tenant, d.User, notices, unlessRead}, []any{&key, &at, &retracted}, func() error {
+		for _, job := range jobs[key] {
+			gone[job] = obsolete{at.Time, retracted}
 		}
 		return nil
 	})
-	return readAt, err
+	return gone, err
+}
+
+const (
+	unreadItemsSQL = `
+select j.unread_items, (select u.ref from @users u where u.tenant = $2 and u.id = $3) from @notifications j where j.id = $1::uuid`
+	keepUnreadSQL = `update @notifications j set unread_items = coalesce(j.unread_items, $2::smallint) where j.id = $1::uuid returning j.unread_items`
+)
+
+// withUnread lets templates read .User.Unread. The first attempt that reads it stores it with the job, for the later ones.
+func (h *hooks) withUnread(ctx context.Context, d *notifyq.Delivery) context.Context {
+	if d.User == "" {
+		return ctx
+	}
+	return content.WithUnread(ctx, sync.OnceValues(func() (int, error) {
+		c := h.c
+		var unread pgtype.Int2
+		var ref uuid.UUID
+		err := c.read(ctx, "count unread items", func(q store.Querier) error {
+			return c.query(ctx, q, unreadItemsSQL, []any{d.Key, d.Tenant, d.User}, []any{&unread, &ref}, nil)
+		})
+		if err != nil || unread.Valid {
+			return int(unread.Int16), err
+		}
+		found, err := c.summaries(ctx, []uuid.UUID{ref})
+		if err == nil {
+			err = c.atomically(ctx, "count unread items", func(q store.Querier) error {
+				return c.query(ctx, q, keepUnreadSQL, []any{d.Key, found[ref].Unread}, []any{&unread}, nil)
+			})
+		}
+		return int(unread.Int16), err
+	}))
 }

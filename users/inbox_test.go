@@ -44,7 +44,7 @@ func TestAnItemAppearsWhenItsTransactionCommits(t *testing.T) {
 
 	items := s.page(InboxParams{}).Items
 	require.Len(t, items, 1)
-	require.Equal(t, Item{ID: items[0].ID, CreatedAt: items[0].CreatedAt, Category: "news", Title: "<b>kept</b>", Body: "b", URL: "/u"}, items[0])
+	require.Equal(t, Item{ID: items[0].ID, CreatedAt: items[0].CreatedAt, Category: "news", Key: "<b>kept</b>", Title: "<b>kept</b>", Body: "b", URL: "/u"}, items[0])
 	require.NotZero(t, items[0].CreatedAt)
 }
 

@@ -3,6 +3,7 @@ package users
 import (
 	"cmp"
 	"context"
+	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -24,8 +25,9 @@ import (
 )
 
 const (
-	maxKeyBytes  = 180      // leaves room for the rest of a job's key
-	maxDataBytes = 60 << 10 // leaves room for the rest of a payload
+	maxGroupBytes = 255
+	maxKeyBytes   = 180      // leaves room for the rest of a job's key
+	maxDataBytes  = 60 << 10 // leaves room for the rest of a payload
 )
 
 // Notice is an event that users are told about.
@@ -35,21 +37,22 @@ type Notice struct {
 	Key string
 	// Category must have been declared with [Client.SetCategory].
 	Category string
-	// To has the IDs of 1 to 1,000 users. Duplicates are ignored.
+	// To has the IDs of up to 1,000 users. Duplicates are ignored.
 	To []string
 	// Template defaults to Category. Data is a JSON object of at most 60 KiB with its variables.
 	Template string
 	Data     json.RawMessage
 	// Extra adds members, such as attachments or a sender, to the payloads of a channel. Without Config.Templates, it holds
-	// each channel's whole payload, and the inbox item's "title", "body" and "url".
+	// each channel's whole payload, and the inbox item's "title", "body" and "url". Its "data" for [Inbox] becomes Item.Data.
 	Extra map[notifyq.Channel]json.RawMessage
 	// DigestKey separates a user's digests, such as one for each discussion. It has at most 180 bytes.
 	DigestKey string
 	// Local reads the date and clock of SendAt and ExpiresAt in each user's time zone. A user without one gets them unchanged.
 	Local bool
 
-	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at once, so its category refuses a future
-	// SendAt. A sensitive notice creates no inbox item, and joins no digest. Replace applies only to the first call with Key.
+	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at SendAt, and stays after ExpiresAt. A
+	// sensitive notice creates no inbox item, and joins no digest. Replace applies only to the first call with Key, and also
+	// removes the group's inbox items that are not due yet.
 	SendAt, ExpiresAt  time.Time
 	Priority           notifyq.Priority
 	Group              string
@@ -65,6 +68,8 @@ type Result struct {
 	// Unreached lists the users who got neither a job nor an inbox item: they are unknown, have no contact or have opted out,
 	// or a newer notice has replaced this one. A repeat tries them again.
 	Unreached []string
+	// Retracted means that the call stored nothing, because of [Client.Retract].
+	Retracted bool
 }
 
 // Notify stores a notice's jobs and inbox items, all or none. Each user gets a job for each address and device that the
@@ -76,10 +81,14 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if err := cmp.Or(c.broken, c.checkNotice(&n)); err != nil {
 		return Result{}, err
 	}
-	fingerprint := n.fingerprint()
+	fingerprint, secrets := n.fingerprint(), []byte(nil)
+	if n.Sensitive {
+		sum := sha256.Sum256(n.appendContents(nil))
+		secrets = sum[:]
+	}
 	var f *fanOut
 	err := c.write(ctx, "notify", func(q store.Querier) error {
-		f = &fanOut{c: c, q: q, n: &n, fingerprint: fingerprint}
+		f = &fanOut{c: c, q: q, n: &n, fingerprint: fingerprint, secrets: secrets}
 		return f.run(ctx)
 	})
 	if err != nil {
@@ -102,13 +111,13 @@ func (c *Client) checkNotice(n *Notice) error {
 	err := cmp.Or(c.core.CheckName("Key", n.Key, maxKeyBytes), c.core.CheckChannel("Category", n.Category), renamed("Template", badName),
 		c.core.CheckText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkTimes())
 	if n.Group != "" {
-		err = cmp.Or(err, c.core.CheckName("Group", n.Group, 255))
+		err = cmp.Or(err, c.core.CheckName("Group", n.Group, maxGroupBytes))
 	}
 	switch {
 	case err != nil:
 		return err
-	case len(n.To) == 0 || len(n.To) > maxUsers:
-		return invalid("To", fmt.Sprintf("must have 1 to %d users", maxUsers))
+	case len(n.To) > maxUsers:
+		return tooMany("To", maxUsers)
 	case n.Priority < notifyq.PriorityLow || n.Priority > notifyq.PriorityHigh:
 		return invalid("Priority", "must be low (1), normal (2) or high (3)")
 	case n.Replace && n.Group == "":
@@ -195,13 +204,30 @@ func (n *Notice) fingerprint() []byte {
 	text := fmt.Appendf(nil, "%q %q %q %q %d %d %d %t %t %t", n.Category, n.Template, n.Group, n.DigestKey,
 		sendAt.UnixMicro(), expiresAt.UnixMicro(), int(n.Priority), n.Local, n.Sensitive, n.Replace)
 	if !n.Sensitive {
-		text = strictjson.AppendCanonical(text, n.Data)
-		for _, channel := range slices.Sorted(maps.Keys(n.Extra)) {
-			text = strictjson.AppendCanonical(append(text, channel...), n.Extra[channel])
-		}
+		text = n.appendContents(text)
 	}
 	sum := sha256.Sum256(text)
 	return sum[:16]
+}
+
+func (n *Notice) appendContents(text []byte) []byte {
+	text = strictjson.AppendCanonical(text, n.Data)
+	for _, channel := range slices.Sorted(maps.Keys(n.Extra)) {
+		text = strictjson.AppendCanonical(append(text, channel...), n.Extra[channel])
+	}
+	return text
+}
+
+// sensitiveHash covers the contents that the fingerprint omits, and is nil unless the notice is sensitive. Its key is the user's
+// secret, which changes only at erasure.
+func (f *fanOut) sensitiveHash(secret []byte) []byte {
+	if f.secrets == nil {
+		return nil
+	}
+	mac := hmac.New(sha256.New, secret)
+	mac.Write([]byte("sensitive notice\n" + f.n.Key + "\n"))
+	mac.Write(f.secrets)
+	return mac.Sum(nil)[:16]
 }
 
 // jobKey returns the idempotency key of a notice's job for one user. notice is user_notices.id.
@@ -209,16 +235,5 @@ func jobKey(key string, notice uuid.UUID, number int) string {
 	return key + wire.NoticeInfix + notice.String() + "/" + strconv.Itoa(number)
 }
 
-// noticeOf returns the user_notices.id in a job's idempotency key, or uuid.Nil if Notify did not create the job.
-func noticeOf(key string) uuid.UUID {
-	i := strings.LastIndex(key, wire.NoticeInfix)
-	if i < 0 {
-		return uuid.Nil
-	}
-	text, _, _ := strings.Cut(key[i+len(wire.NoticeInfix):], "/")
-	id, err := uuid.Parse(text)
-	if err != nil {
-		return uuid.Nil
-	}
-	return id
-}
+// noticeKeyOf returns the Notice.Key in a job's idempotency key, or "" if Notify did not create the job.
+func noticeKeyOf(key string) string { return key[:max(strings.LastIndex(key, wire.NoticeInfix), 0)] }

@@ -67,7 +67,7 @@ func TestInvalidNoticesAreRefused(t *testing.T) {
 	for field, all := range map[string]edits{
 		"Key":       {func(n *users.Notice) { n.Key = "" }, func(n *users.Notice) { n.Key = long[:181] }},
 		"Category":  {func(n *users.Notice) { n.Category = "" }, func(n *users.Notice) { n.Category = "undeclared" }},
-		"To":        {func(n *users.Notice) { n.To = nil }, func(n *users.Notice) { n.To = names("u", 1001) }},
+		"To":        {func(n *users.Notice) { n.To = names("u", 1001) }},
 		"To[1]":     {func(n *users.Notice) { n.To = []string{"ann", long} }},
 		"Template":  {func(n *users.Notice) { n.Template = "../news" }, func(n *users.Notice) { n.Template = "missing" }},
 		"DigestKey": {func(n *users.Notice) { n.DigestKey = long[:181] }},
@@ -75,7 +75,7 @@ func TestInvalidNoticesAreRefused(t *testing.T) {
 		"Replace":   {func(n *users.Notice) { n.Replace = true }},
 		"Priority":  {func(n *users.Notice) { n.Priority = 4 }},
 		"Local":     {func(n *users.Notice) { n.Local = true }},
-		"SendAt":    {func(n *users.Notice) { n.SendAt = time.Now().Add(time.Hour) }},
+		"SendAt":    {func(n *users.Notice) { n.SendAt = time.Now().Add(notifyq.Horizon + time.Hour) }},
 		"ExpiresAt": {func(n *users.Notice) { n.ExpiresAt = time.Now().Add(-time.Hour) }},
 		"Data": {
 			func(n *users.Notice) { n.Data = []byte(`[]`) }, func(n *users.Notice) { n.Data = []byte(` `) },

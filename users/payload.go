@@ -308,9 +308,10 @@ func (p *payloads) item(u *User) ([]byte, error) {
 	}
 	// Only these members are stored, so that the inbox shows what was checked.
 	var parts struct {
-		Title string `json:"title,omitempty"`
-		Body  string `json:"body,omitempty"`
-		URL   string `json:"url,omitempty"`
+		Title string   `json:"title,omitempty"`
+		Body  string   `json:"body,omitempty"`
+		URL   string   `json:"url,omitempty"`
+		Data  ItemData `json:"data,omitempty"`
 	}
 	if json.Unmarshal(item, &parts) != nil || parts.Title+parts.Body == "" {
 		return nil, invalid(field, "must give the inbox item a title or a body, as strings")
@@ -322,6 +323,11 @@ func (p *payloads) item(u *User) ([]byte, error) {
 		return nil, invalid(field, broken[0].Rule)
 	case err != nil || link.Scheme == "javascript" || link.Scheme == "vbscript" || link.Scheme == "data":
 		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
+	}
+	if parts.Data != "" { // stored as a string, because jsonb would change or refuse some numbers
+		data := quote(string(parts.Data))
+		parts.Data = ItemData(data)
+		item, _ = json.Marshal(parts)
 	}
 	return item, nil
 }

@@ -418,6 +418,9 @@ delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.c
 )
 
 func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid.UUID, wanted []Preference) error {
+	if err := c.showDue(ctx, q, ref); err != nil { // items that are already due follow the earlier choice
+		return err
+	}
 	var rows columns
 	for _, p := range wanted {
 		if p.Category != "" || !p.Enabled {

@@ -67,8 +67,11 @@ func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Ti
 
 func (f *fanOut) group() store.GroupKey { return store.GroupKey{Tenant: f.c.tenant, Name: f.n.Group} }
 
-// replaceGroup cancels the group's jobs, except those that the call has stored.
+// replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored.
 func (f *fanOut) replaceGroup(ctx context.Context) error {
+	if err := f.c.core.Store.DropScheduledItems(ctx, f.q, f.group(), f.n.Key); err != nil {
+		return err
+	}
 	keep := append(append([]uuid.UUID{}, f.jobIDs...), f.fallbackIDs...)
 	_, _, err := f.c.core.Store.ReplaceGroup(ctx, f.q, f.group(), keep)
 	return err

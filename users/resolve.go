@@ -129,7 +129,7 @@ func (h *hooks) screen(ctx context.Context, d *notifyq.Delivery) error {
 // render has the steps that come after the application's Prepare hook.
 func (h *hooks) render(ctx context.Context, d *notifyq.Delivery) error {
 	if set := h.c.cfg.Templates; set != nil {
-		if err := set.Prepare(ctx, d); err != nil {
+		if err := set.Prepare(h.withUnread(ctx, d), d); err != nil {
 			return err
 		}
 	}

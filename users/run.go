@@ -55,7 +55,7 @@ with old as materialized (
      order by n.due_at limit $2 for update skip locked
 ), gone as (
     delete from @user_notices n using old
-     where n.tenant = any(array[old.tenant]) and n.ref = any(array[old.ref]) and n.key = any(array[old.key]) returning 1
+     where n.tenant = any(array[old.tenant]) and n.ref = old.ref and n.key = old.key returning 1
 )
 select count(*) from gone`
 

@@ -60,6 +60,18 @@ func (a *app) write(c *users.Client) {
 	}
 	require.NoError(t, c.Put(ctx, person("NULL", "gone@example.com")))
 	require.NoError(t, c.Put(ctx, person("NULL", "null@example.com"), person("next", "gone@example.com")))
+	later := news(awkward+"later", awkward)
+	later.Group, later.SendAt = awkward, time.Now().Add(time.Hour)
+	_, err = c.Notify(ctx, later)
+	require.NoError(t, err)
+	for _, r := range []users.Retraction{{Group: awkward}, {Key: later.Key}} {
+		done, err := c.Retract(ctx, r)
+		require.NoError(t, err)
+		require.Equal(t, 1, done.Notices)
+	}
+	changed, err := c.Mark(ctx, awkward, users.Seen, users.Selection{Group: "g"})
+	require.NoError(t, err)
+	require.Equal(t, 1, changed)
 	u, err := c.Get(ctx, awkward)
 	require.NoError(t, err)
 	require.Equal(t, person(awkward, "new@example.com"), u)

@@ -198,7 +198,8 @@ func (h *hub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID
 const summariesSQL = `
 select u.ref, unseen.count + seen.count, unseen.count, coalesce(unseen.sum, 0) + coalesce(seen.sum, 0),
        greatest(unseen.newest, seen.newest,
-                (select n.id from @user_notices n where n.ref = u.ref and n.state = 2 and n.content is not null order by n.id desc limit 1))
+                (select n.id from @user_notices n where n.ref = u.ref and n.state = 2 and n.content is not null order by n.id desc limit 1)),
+       (select true from @user_notices n where n.ref = u.ref and ` + isDueSQL + ` order by n.created_at limit 1) is not null
   from @users u
  cross join lateral (
     select count(*), sum(uuid_hash(n.id)), (array_agg(n.id))[1] as newest
@@ -214,16 +215,31 @@ func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID
 	defer cancel()
 	found := make(map[uuid.UUID]summary, len(refs))
 	err := c.read(ctx, "poll inboxes", func(q store.Querier) error {
-		var ref uuid.UUID
-		var s summary
-		targets := []any{&ref, &s.Unread, &s.Unseen, &s.checksum, &s.NewestID}
-		return c.query(ctx, q, summariesSQL, []any{uuid.UUIDs(refs).Strings(), maxCount}, targets, func() error {
-			s.Unread, s.exists = min(s.Unread, maxCount), true
-			found[ref], s = s, summary{} // scanning NULL leaves a UUID unchanged
-			return nil
-		})
+		due, err := c.readSummaries(ctx, q, refs, found)
+		if err == nil && len(due) > 0 {
+			if err = c.showDue(ctx, q, due...); err == nil {
+				_, err = c.readSummaries(ctx, q, due, found)
+			}
+		}
+		return err
 	})
 	return found, err
+}
+
+// readSummaries adds to found, and returns the users who have scheduled items to show.
+func (c *Client) readSummaries(ctx context.Context, q store.Querier, refs []uuid.UUID, found map[uuid.UUID]summary) (due []uuid.UUID, err error) {
+	var ref uuid.UUID
+	var s summary
+	var hasDue bool
+	targets := []any{&ref, &s.Unread, &s.Unseen, &s.checksum, &s.NewestID, &hasDue}
+	err = c.query(ctx, q, summariesSQL, []any{uuid.UUIDs(refs).Strings(), maxCount}, targets, func() error {
+		if s.Unread, s.exists = min(s.Unread, maxCount), true; hasDue {
+			due = append(due, ref)
+		}
+		found[ref], s = s, summary{} // scanning NULL leaves a UUID unchanged
+		return nil
+	})
+	return due, err
 }
 
 // stream sends the inbox's summary as a server-sent event at the start, and whenever it changes.

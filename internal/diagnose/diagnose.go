@@ -40,6 +40,7 @@ const (
 	reasonGroupCancelled = "group_cancelled"
 	reasonLeaseExpired   = "lease_expired"
 	reasonReplaced       = "replaced"
+	reasonRetracted      = "retracted"
 	reasonReported       = "reported"
 
 	parkedDisabled   = "disabled"

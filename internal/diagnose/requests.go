@@ -149,6 +149,8 @@ func withdrawal(reason string) string {
 		return "its recipient's data was erased"
 	case reasonReplaced:
 		return "it was replaced"
+	case reasonRetracted:
+		return "its notice was retracted"
 	case reasonGroupCancelled:
 		return "its group was cancelled"
 	}

@@ -227,6 +227,9 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 		}
 	}
 	_, err = tx.Exec(ctx, s.sql(allTenantsOperationSQL), string(action)+"_in_all_tenants", name, by.Actor, by.Reason, len(tenants))
+	if err == nil && action == CancelGroup {
+		err = s.DropScheduledItems(ctx, tx, GroupKey{Tenant: AllTenants, Name: name}, "")
+	}
 	if err != nil || steps == nil {
 		return done, err
 	}

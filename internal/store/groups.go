@@ -95,6 +95,9 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action G
 		}
 	}
 	_, err = q.Exec(ctx, s.sql(groupOperationSQL), string(action), g.Tenant, g.Name, by.Actor, by.Reason)
+	if err == nil && action == CancelGroup {
+		err = s.DropScheduledItems(ctx, q, g, "")
+	}
 	if err == nil && action != PauseGroup {
 		err = done.scan(q.QueryRow(ctx, s.sql(sweepGroupSQL), g.Tenant, g.Name, sweepBatch))
 	}

@@ -20,10 +20,13 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	var tenant string
 	require.NoError(t, p.pool.QueryRow(t.Context(), p.store.expand(`select tenant from @notifications where id = $1`), ids[0]).Scan(&tenant))
 
-	sql := p.store.sql
+	sql, scheduled := p.store.sql, []string{"user_notices_scheduled_group", "user_notices_pkey"}
 	plans := map[string]planned{
 		"lock":           {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
 		"erase contacts": {sql: sql(eraseContactsSQL), args: []any{[]string{"a"}, tenant}, reads: []string{"user_contacts_address"}},
+		"is notice":      {sql: sql(isNoticeSQL), args: []any{tenant, "a"}, reads: []string{"user_notices_key"}},
+		"drop items":     {sql: sql(dropScheduledSQL), args: []any{tenant, "g", ""}, reads: scheduled},
+		"drop all items": {sql: sql(dropScheduledInAllTenantsSQL), args: []any{AllTenants, "g", ""}, reads: scheduled},
 		"user stored":    {sql: sql(userStoredSQL), args: []any{tenant, "a"}, reads: []string{"users_pkey"}},
 		"address owners": {sql: sql(addressOwnersSQL), args: []any{[]string{"a"}, tenant, false}, reads: []string{"user_contacts_address"}},
 		"purges":         {sql: sql(purgesSQL), args: []any{[]string{tenant}}, reads: []string{"tenant_purges_pkey"}},

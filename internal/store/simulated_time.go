@@ -29,6 +29,19 @@ select format('update %I.%I set %s', n.nspname, c.relname, string_agg(format(
    and a.atttypid in ('timestamptz'::regtype, 'timestamptz[]'::regtype)
  group by n.nspname, c.relname`
 
+// A scheduled item's ID has its due time, and orders the inbox. An item that has just become due goes above the others, whose
+// IDs stay. See noticeID in package users.
+const shiftItemsSQL = `
+with moved as materialized (
+    select n.tenant, n.ref, n.key, n.id, (extract(epoch from greatest(n.created_at, statement_timestamp())) * 1e6)::bigint
+           + row_number() over (partition by n.ref order by n.id) as micros
+      from @user_notices n where n.scheduled_content is not null and n.created_at > statement_timestamp() - $1::interval
+)
+update @user_notices n set id = m.id
+  from (select tenant, ref, key, (lpad(to_hex(micros / 1000), 12, '0') || to_hex(28672 + micros % 1000 * 4) || right(id::text, 17))::uuid as id
+          from moved offset 0) m
+ where n.tenant = m.tenant and n.ref = m.ref and n.key = m.key`
+
 // Advance subtracts d from every stored time, and records it for Advanced.
 func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration) error {
 	if _, err := schema.Check(ctx, pool, s.schema); err != nil {
@@ -48,7 +61,7 @@ func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration
 			return err
 		}
 		var b pgx.Batch
-		for _, sql := range shifts {
+		for _, sql := range append(shifts, s.expand(shiftItemsSQL)) {
 			b.Queue(sql, pgtype.Interval{Microseconds: micros(d), Valid: true})
 		}
 		if midnights != 0 {

@@ -204,7 +204,7 @@ begin
     when 'users' then
         select count(*) into used from {{.Schema}}.users u where u.tenant = of_tenant;
     when 'inboxItems' then
-        select count(*) into used from (select n.content is not null as item from {{.Schema}}.user_notices n
+        select count(*) into used from (select coalesce(n.content, n.scheduled_content) is not null as item from {{.Schema}}.user_notices n
                                          where n.tenant = of_tenant offset 0) n where n.item;
     end case;
     return most - coalesce(used, 0);

@@ -28,6 +28,7 @@ var routes = [][2]string{
 	{"GET /users/{user}/devices", "users"},
 	{"POST /users/{user}/devices/remove", "users"},
 	{"POST /notices", "schedule"},
+	{"POST /notices/retract", "schedule"},
 	{"POST /users/{user}/tokens", "users"},
 	{"GET /users/{user}/preferences", "users"},
 	{"PATCH /users/{user}/preferences", "users"},

@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -17,7 +19,7 @@ import (
 
 // sharedRoutes returns the routes that a backend calls under /users/{user}, and a user under /me. whose is part of their IDs.
 func (s server) sharedRoutes(prefix, whose string) []route.Route {
-	flag := &huma.Schema{Type: huma.TypeBoolean}
+	flag, text := &huma.Schema{Type: huma.TypeBoolean}, &huma.Schema{Type: huma.TypeString}
 	return []route.Route{{
 		Op: operation("get-"+whose+"-preferences", http.MethodGet, prefix+"/preferences", "Get preferences",
 			"Returns an entry for each channel of each category."),
@@ -35,12 +37,15 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 			{Name: "unread", Doc: "Only unread items", Schema: flag},
 			{Name: "archived", Doc: "Only archived items, which are otherwise omitted", Schema: flag},
 			{Name: "limit", Doc: "Defaults to 20", Schema: &huma.Schema{Type: huma.TypeInteger, Minimum: new(1.0), Maximum: new(100.0)}},
-			{Name: "cursor", Doc: "The nextCursor of the previous page", Schema: &huma.Schema{Type: huma.TypeString}},
+			{Name: "cursor", Doc: "The nextCursor of the previous page", Schema: text},
+			{Name: "key", Doc: "Only the item of the notice with this idempotency key. Under /me/, the server must show keys", Schema: text},
+			{Name: "group", Doc: "Only the items of this group. Under /me/, the server must show keys", Schema: text},
+			{Name: "category", Doc: "Only the items of this category. Give at most one of key, group and category", Schema: text},
 		},
 		Serve: s.getInbox, Response: inboxPage{}, Returns: "A page of items",
 	}, {
 		Op: operation("mark-"+whose+"-inbox", http.MethodPost, prefix+"/inbox/mark", "Mark inbox items",
-			"Give either ids or upTo. Unknown IDs are skipped."),
+			"Give one of ids, upTo, key, group and category. Unknown IDs are skipped."),
 		Serve: s.mark, Body: markItems{}, Example: `{"state": "read", "ids": ["01890000-0000-7000-8000-000000000001"]}`,
 		Response: markedItems{}, Returns: "The number of items that changed",
 	}}
@@ -141,7 +146,8 @@ type inboxPage struct {
 }
 
 type inboxItem struct {
-	_ struct{} `additionalProperties:"true"`
+	_    struct{}        `additionalProperties:"true"`
+	Data json.RawMessage `json:"data,omitempty" doc:"The data of the notice's extra.INBOX, or of the template's part json"`
 	users.Item
 }
 
@@ -151,20 +157,30 @@ func (s server) getInbox(ctx context.Context, c *route.Call) (any, error) {
 			return nil, invalid(flag, "must be true or false")
 		}
 	}
+	for _, filter := range []string{"key", "group", "category"} {
+		if c.Query.Has(filter) && c.Query.Get(filter) == "" {
+			return nil, invalid(filter, "must not be empty")
+		}
+	}
 	limit, err := c.Limit()
 	if err != nil {
 		return nil, invalid("limit", "must be between 1 and 100")
 	}
 	page, err := s.of(c).Inbox(ctx, userID(c), users.InboxParams{
 		Unread: c.Query.Get("unread") == "true", Archived: c.Query.Get("archived") == "true", Limit: limit, Cursor: c.Query.Get("cursor"),
+		Key: c.Query.Get("key"), Group: c.Query.Get("group"), Category: c.Query.Get("category"),
 	})
-	return inboxPage{InboxPage: page, Items: each(page.Items, func(item users.Item) inboxItem { return inboxItem{Item: item} })}, err
+	return inboxPage{InboxPage: page, Items: each(page.Items, func(item users.Item) inboxItem { return inboxItem{Item: item, Data: json.RawMessage(item.Data)} })}, ownKeyName(err)
 }
 
 type markItems struct {
 	State users.State `json:"state" enum:"seen,read,unread,archived"`
 	IDs   []string    `json:"ids,omitempty" maxItems:"1000"`
 	UpTo  string      `json:"upTo,omitempty" doc:"The upTo of the first page. It selects all items of that list except those that have arrived since"`
+
+	Key      string `json:"key,omitempty" doc:"A notice's idempotency key. Under /me/, the server must show keys"`
+	Group    string `json:"group,omitempty" doc:"Under /me/, the server must show keys"`
+	Category string `json:"category,omitempty"`
 }
 
 type markedItems struct {
@@ -177,7 +193,7 @@ func (s server) mark(ctx context.Context, c *route.Call) (any, error) {
 	if err := c.Decode(&body); err != nil {
 		return nil, err
 	}
-	selection := users.Selection{UpTo: body.UpTo}
+	selection := users.Selection{UpTo: body.UpTo, Key: body.Key, Group: body.Group, Category: body.Category}
 	for i, text := range body.IDs {
 		id, err := uuid.Parse(text)
 		if err != nil {
@@ -186,7 +202,15 @@ func (s server) mark(ctx context.Context, c *route.Call) (any, error) {
 		selection.IDs = append(selection.IDs, id)
 	}
 	changed, err := s.of(c).Mark(ctx, userID(c), body.State, selection)
-	return markedItems{Changed: changed}, err
+	return markedItems{Changed: changed}, ownKeyName(err)
+}
+
+// ownKeyName keeps withJSONNames from calling an item's key idempotencyKey.
+func ownKeyName(err error) error {
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && broken.Field == "Key" {
+		return invalid("key", broken.Rule)
+	}
+	return err
 }
 
 type createUserToken struct {

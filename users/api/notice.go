@@ -26,6 +26,12 @@ func (s server) noticeRoutes() []route.Route {
 		Example:  `{"idempotencyKey": "comment-17", "category": "mention", "to": ["u1"], "data": {"issue": "Login fails"}}`,
 		Response: noticeResult{}, Returns: "The new jobs, and the users who got none", Problems: []int{http.StatusConflict},
 	}, {
+		Op: operation("retract-notices", http.MethodPost, "/notices/retract", "Retract a notice or a group's notices",
+			"Removes the inbox items, cancels the jobs and takes them out of unsent digests. Later requests with their idempotency keys "+
+				"store nothing. Give either idempotencyKey or group. If nothing is found, the response has a warning."),
+		Scope: string(httpapi.ScopeSchedule), Serve: s.retract, Body: retraction{}, Example: `{"idempotencyKey": "comment-17"}`,
+		Response: retracted{}, Returns: "What was retracted", Problems: []int{http.StatusConflict},
+	}, {
 		Op: operation("set-category", http.MethodPut, path, "Declare or replace a category",
 			"A category lists the channels of its notices, for all tenants. Waiting jobs keep their channels and times."),
 		Scope: operate, Global: true, AllTenants: true, Serve: s.setCategory, Body: category{},
@@ -48,7 +54,7 @@ func (s server) noticeRoutes() []route.Route {
 type notice struct {
 	IdempotencyKey string   `json:"idempotencyKey" minLength:"1" maxLength:"180" doc:"Identifies the event. A large audience can share a key across requests"`
 	Category       string   `json:"category" doc:"A declared category"`
-	To             []string `json:"to" minItems:"1" maxItems:"1000" nullable:"false" doc:"The users' IDs"`
+	To             []string `json:"to" maxItems:"1000" nullable:"false" doc:"The users' IDs. It may be empty"`
 
 	Template string                              `json:"template,omitempty" doc:"Defaults to the category"`
 	Data     json.RawMessage                     `json:"data,omitempty" doc:"The template's variables, an object of at most 60 KiB"`
@@ -60,7 +66,7 @@ type notice struct {
 	Local     bool      `json:"local,omitempty" doc:"Reads the date and clock of sendAt and expiresAt in each user's time zone"`
 	Priority  string    `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
 	Group     string    `json:"group,omitempty" maxLength:"255"`
-	Replace   bool      `json:"replace,omitempty" doc:"Cancels the group's jobs from earlier requests"`
+	Replace   bool      `json:"replace,omitempty" doc:"Cancels the group's jobs and scheduled inbox items from earlier requests"`
 	Sensitive bool      `json:"sensitive,omitempty" doc:"Erases each payload when its job ends, and creates no inbox item"`
 }
 
@@ -69,6 +75,7 @@ type noticeResult struct {
 	Jobs      []string `json:"jobs" nullable:"false" doc:"The IDs of the new jobs, without their fallbacks"`
 	Replayed  []string `json:"replayed" nullable:"false" doc:"The users who got the notice from an earlier request"`
 	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out, or the notice was replaced"`
+	Retracted bool     `json:"retracted,omitempty" doc:"The notice was retracted, so nothing was stored"`
 	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached"`
 }
 
@@ -89,13 +96,37 @@ func (s server) notify(ctx context.Context, c *route.Call) (any, error) {
 	result := noticeResult{
 		Jobs: each(done.Jobs, uuid.UUID.String), Replayed: append([]string{}, done.Replayed...), Unreached: append([]string{}, done.Unreached...),
 	}
-	if len(done.Unreached) == len(slices.Compact(slices.Sorted(slices.Values(n.To)))) {
+	switch result.Retracted = done.Retracted; {
+	case done.Retracted:
+		result.Warning = "Nobody was notified, because the notice was retracted."
+	case len(n.To) == 0:
+		result.Warning = "Nobody was notified, because the request has no users."
+	case len(done.Unreached) == len(slices.Compact(slices.Sorted(slices.Values(n.To)))):
 		result.Warning = "Nobody was notified. The users are unknown in this tenant, have no contact on the category's channels, or have opted out."
 		if n.Replace {
 			result.Warning += " Or a newer notice has replaced this one."
 		}
 	}
 	return result, err
+}
+
+type retraction struct {
+	IdempotencyKey string `json:"idempotencyKey,omitempty" maxLength:"180" doc:"The key of a notice, even one that has not arrived yet"`
+	Group          string `json:"group,omitempty" maxLength:"255" doc:"Selects the notices that the group has now"`
+}
+
+type retracted struct {
+	_ struct{} `additionalProperties:"true"`
+	users.Retracted
+}
+
+func (s server) retract(ctx context.Context, c *route.Call) (any, error) {
+	var body retraction
+	if err := c.Decode(&body); err != nil {
+		return nil, err
+	}
+	done, err := s.of(c).Retract(ctx, users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
+	return retracted{Retracted: done}, err
 }
 
 type category struct {

@@ -22,7 +22,7 @@ func (n *Node) newUsers() (*users.Client, error) {
 		return nil, nil
 	}
 	return users.New(n.pool, n.client, users.Config{
-		URL: s.PublicURL, Origins: s.UsersOrigins, Templates: n.templates, Retention: time.Duration(s.UsersRetentionDays) * day,
+		URL: s.PublicURL, Origins: s.UsersOrigins, ShowKeys: s.UsersShowKeys, Templates: n.templates, Retention: time.Duration(s.UsersRetentionDays) * day,
 	})
 }
 

@@ -48,6 +48,7 @@ type Settings struct {
 	Users              bool
 	UsersRetentionDays int
 	UsersOrigins       []string
+	UsersShowKeys      bool
 
 	APIMemoryMB       int
 	APIMaxConnections int

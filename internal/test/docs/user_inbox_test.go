@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/users"
 )
@@ -32,5 +34,17 @@ func _(ctx context.Context, people *users.Client, mux *http.ServeMux) (int, stri
 
 	mux.Handle("/me/", people.Handler())
 	token, err := people.Token(ctx, "u42", time.Hour)
+
+	page, err = people.Inbox(ctx, "u42", users.InboxParams{Category: "mention"})
+	changed, err = people.Mark(ctx, "u42", users.Read, users.Selection{Group: "issue-7"})
 	return changed, token, err
+}
+
+func _(ctx context.Context, people *users.Client, tx pgx.Tx, notice users.Notice) (users.Retracted, users.Result, error) {
+	done, err := people.In(tx).Retract(ctx, users.Retraction{Key: "comment-981"})
+
+	done, err = people.In(tx).Retract(ctx, users.Retraction{Key: "comment-981"})
+	notice.Key = "comment-981-v2"
+	result, err := people.In(tx).Notify(ctx, notice)
+	return done, result, err
 }

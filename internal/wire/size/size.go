@@ -81,7 +81,7 @@ func Check(f Format, payload []byte) []Excess {
 	case Push:
 		e.push(pick(p, "title", field, "data"), p)
 	case Inbox:
-		if item := pick(p, "title", "body", "url"); encodedBytes(item) > InboxBytes {
+		if item := pick(p, "title", "body", "url", "data"); encodedBytes(item) > InboxBytes {
 			e.add("body", "must keep the inbox item within %d bytes", InboxBytes, texts(item)...)
 		}
 	case Slack:

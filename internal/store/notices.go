@@ -1,0 +1,44 @@
+package store
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// The queue's operations on the notices of package users.
+
+// The order rules out the other indexes.
+const dropScheduledTemplate = `
+with waiting as materialized (
+    select n.tenant, n.ref, n.key from @user_notices n
+     where n.group_name = any(array[$2::text]) and {tenant} and n.scheduled_content is not null
+       and n.created_at > statement_timestamp() and n.key <> $3
+     order by n.group_name for update
+)
+update @user_notices n set scheduled_content = null from waiting w
+ where n.tenant = any(array[w.tenant]) and n.ref = w.ref and n.key = w.key`
+
+var (
+	dropScheduledSQL             = register(dropScheduledTemplate, "{tenant}", `n.tenant = $1`)
+	dropScheduledInAllTenantsSQL = register(dropScheduledTemplate, "{tenant}", `$1::text is not null`)
+)
+
+// DropScheduledItems removes a group's inbox items that are not due yet, except those of the notice with the key keep.
+func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, g GroupKey, keep string) error {
+	st := dropScheduledSQL
+	if g.Tenant == AllTenants {
+		st = dropScheduledInAllTenantsSQL
+	}
+	_, err := collectPinned(ctx, tx, s.sql(st), []any{g.Tenant, g.Name, keep}, pgx.RowTo[bool])
+	return err
+}
+
+var isNoticeSQL = register(`
+select true from @user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key limit 1`)
+
+// IsNotice reports whether a user of the tenant has a notice with the key.
+func (s *Store) IsNotice(ctx context.Context, tx Querier, tenant, key string) (bool, error) {
+	found, err := collectPinned(ctx, tx, s.sql(isNoticeSQL), []any{tenant, key}, pgx.RowTo[bool])
+	return len(found) > 0, err
+}

@@ -1,0 +1,288 @@
+package users
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
+)
+
+// Retraction selects the notices for [Client.Retract]. Exactly one field must be set.
+type Retraction struct {
+	// Key is a Notice.Key, and Group is a Notice.Group.
+	Key, Group string
+}
+
+// Retracted is the result of [Client.Retract].
+type Retracted struct {
+	// Notices counts each notice once for each of its users, even if it was already retracted.
+	Notices int `json:"notices"`
+	// Items counts the inbox items that were removed, including archived and scheduled ones.
+	Items int `json:"items"`
+	// Cancelled counts the pending jobs, without their fallbacks. InFlight counts the claimed jobs and fallbacks, which get no
+	// further attempt but may still be sent.
+	Cancelled int `json:"cancelled"`
+	InFlight  int `json:"inFlight"`
+	// Warning is set, and logged, if nothing was found or if a group may have items that cannot be found.
+	Warning string `json:"warning,omitempty"`
+}
+
+// Retract takes notices back. It removes their inbox items, and cancels their jobs with [notifyq.ReasonRetracted], which also
+// rules out a redrive. Every later attempt of a digest omits them. It waits for open transactions that are storing them.
+//
+// Within Config.Retention, [Client.Notify] then stores nothing for their keys. That applies to Key even if its notice has not
+// arrived yet. A group still accepts notices with new keys.
+//
+// Finding nothing is a warning instead of an error, because a notice may have reached nobody. The call is safe to repeat.
+func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err error) {
+	switch {
+	case (r.Key == "") == (r.Group == ""):
+		return done, invalid("Key", "must be set, or else be omitted for a group")
+	case r.Key != "":
+		err = c.core.CheckName("Key", r.Key, maxKeyBytes)
+	default:
+		err = c.core.CheckName("Group", r.Group, maxGroupBytes)
+	}
+	if err != nil {
+		return done, err
+	}
+	err = c.write(ctx, "retract", func(q store.Querier) (err error) {
+		done, err = c.retract(ctx, q, r)
+		return err
+	})
+	if err != nil {
+		return Retracted{}, err
+	}
+	if done.Warning != "" {
+		c.core.Log.WarnContext(ctx, "operation.warning", "action", "retract", "warning", done.Warning)
+	}
+	return done, nil
+}
+
+// The orders rule out the indexes that start with the tenant.
+const (
+	ofKeySQL   = ` from @user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key`
+	ofGroupSQL = ` from @user_notices n where n.group_name = any(array[$2::text]) and n.tenant = $1 and n.group_name <> '' order by n.group_name`
+
+	findNoticesSQL = `
+with found as materialized (
+    select n.tenant, n.ref, n.key, n.due_at, n.retracted_at, coalesce(n.content, n.scheduled_content) is not null as item`
+	clearNoticesSQL = ` for update
+), cleared as (
+    update @user_notices n set content = null, scheduled_content = null, retracted_at = f.now
+      from (select found.*, statement_timestamp() as now from found where found.retracted_at is null offset 0) f
+     where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key
+)
+select key, count(*), count(*) filter (where item), greatest(max(due_at), statement_timestamp()) from found group by key`
+
+	retractKeySQL, noticesOfKeySQL     = findNoticesSQL + ofKeySQL + clearNoticesSQL, `select n.id` + ofKeySQL
+	retractGroupSQL, noticesOfGroupSQL = findNoticesSQL + ofGroupSQL + clearNoticesSQL, `select n.id` + ofGroupSQL
+
+	// $3 is wire.NoticeInfix. What follows it in a job's key is ASCII, and does not contain it again.
+	jobsOfKeySQL = `
+select j.id from (select j.id, j.idempotency_key from @notifications j
+                   where j.idempotency_key > $2::text || $3::text and j.idempotency_key < $2::text || $3::text || '~' and j.tenant = $1
+                   order by j.idempotency_key offset 0) j
+ where strpos(substr(j.idempotency_key, length($2::text || $3::text)), $3::text) = 0`
+	groupJobsSQL = ` from @notifications j
+ where j.group_name = any(array[$2::text]) and j.tenant = $1 and strpos(j.idempotency_key, $3::text) > 0 order by j.group_name`
+	jobsOfGroupSQL = `select j.id` + groupJobsSQL
+
+	// Releases before 0.5.0 stored a notice's group only in its jobs.
+	restoreGroupSQL = `
+with found as materialized (
+    select u.tenant, u.ref, substring(j.idempotency_key from '^(.*)' || $3::text) as key
+      from (select j.user_id, j.idempotency_key` + groupJobsSQL + ` offset 0) j
+     cross join lateral (select u.tenant, u.ref from @users u where u.tenant = $1 and u.id = j.user_id offset 0) u
+)
+update @user_notices n set group_name = $2::text from found f
+ where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key and n.group_name is null`
+	ungroupedSQL = `
+select true from @user_notices n where n.tenant = $1 and n.content is not null and n.group_name is null limit 1`
+)
+
+func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (done Retracted, err error) {
+	name, clearSQL, noticesSQL, jobsSQL := r.Key, retractKeySQL, noticesOfKeySQL, jobsOfKeySQL
+	if r.Group != "" {
+		name, clearSQL, noticesSQL, jobsSQL = r.Group, retractGroupSQL, noticesOfGroupSQL, jobsOfGroupSQL
+	}
+	var oldSnapshot, ungrouped bool
+	var now time.Time
+	err = c.query(ctx, q, excludeNoticesSQL, []any{c.stripe(name)}, []any{nil, &oldSnapshot, &now}, nil)
+	if err == nil && oldSnapshot {
+		err = c.checkSnapshot(ctx, q, noticesSQL, name)
+	}
+	if err == nil && r.Group != "" {
+		err = c.exec(ctx, q, restoreGroupSQL, c.tenant, name, wire.NoticeInfix)
+	}
+	if err != nil {
+		return done, err
+	}
+	var marks columns
+	var key string
+	var notices, items int
+	var due pgtype.Timestamptz
+	err = c.query(ctx, q, clearSQL, []any{c.tenant, name}, []any{&key, &notices, &items, &due}, func() error {
+		done.Notices, done.Items = done.Notices+notices, done.Items+items
+		addMark(&marks, key, r.Group, due.Time)
+		return nil
+	})
+	if err != nil {
+		return done, err
+	}
+	if done.Notices == 0 && r.Key != "" {
+		addMark(&marks, r.Key, "", now)
+	}
+	if done.Notices > 0 || r.Key != "" {
+		err = c.exec(ctx, q, addMarksSQL, marks.args(c.tenant)...)
+	}
+	if err == nil {
+		err = c.cancelJobs(ctx, q, jobsSQL, name, &done)
+	}
+	if err == nil && r.Group != "" {
+		err = c.query(ctx, q, ungroupedSQL, []any{c.tenant}, []any{&ungrouped}, nil)
+	}
+	done.Warning = retractWarning(r, done.Notices, ungrouped)
+	return done, err
+}
+
+func retractWarning(r Retraction, notices int, ungrouped bool) (text string) {
+	switch {
+	case notices == 0 && r.Key != "":
+		text = "No user of this tenant has a notice with this key. If the notice arrives later, it will reach nobody."
+	case notices == 0:
+		text = "No user of this tenant has a notice in this group."
+	}
+	if ungrouped {
+		text = cmp.Or(text, "Some items may remain.") +
+			" Inbox items from before version 0.5.0 have no group, and cannot be found unless they still have a job. Retract them by key."
+	}
+	return text
+}
+
+// A marked job that is still in the queue is claimed.
+const inFlightSQL = `
+select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
+ cross join lateral (select j.id || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids from @notifications j where j.id = x.id offset 0) j
+ cross join lateral (select q.id from @notification_queue q where q.id = any(j.ids) offset 0) q`
+
+func (c *Client) cancelJobs(ctx context.Context, q store.Querier, jobsSQL, name string, done *Retracted) error {
+	jobs, err := c.ids(ctx, q, jobsSQL, c.tenant, name, wire.NoticeInfix)
+	if err != nil || len(jobs) == 0 {
+		return err
+	}
+	if done.Cancelled, err = c.core.Store.Withdraw(ctx, q, jobs, notifyq.ReasonRetracted); err != nil {
+		return err
+	}
+	return c.query(ctx, q, inFlightSQL, []any{jobs.Strings()}, []any{&done.InFlight}, nil)
+}
+
+// ids runs a statement that returns one column of IDs.
+func (c *Client) ids(ctx context.Context, q store.Querier, sql string, args ...any) (ids uuid.UUIDs, err error) {
+	var id uuid.UUID
+	err = c.query(ctx, q, sql, args, []any{&id}, func() error {
+		ids = append(ids, id)
+		return nil
+	})
+	return ids, err
+}
+
+// Notify takes shared locks on its key and group, and Retract takes an exclusive one, so each sees what the other has stored.
+// Names share a fixed number of locks, because a transaction with many notices would otherwise fill the server's lock table.
+const (
+	noticeStripes = 1024
+
+	oldSnapshotSQL    = `current_setting('transaction_isolation') in ('repeatable read', 'serializable')`
+	excludeNoticesSQL = `select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text, ` + oldSnapshotSQL + `, statement_timestamp()`
+	shareNoticesSQL   = `
+select pg_advisory_xact_lock_shared(hashtextextended(name, 0))::text, ` + oldSnapshotSQL + ` from unnest($1::text[]) name`
+
+	staleSnapshotSQL = `do $$ begin raise serialization_failure using message = 'the notice was stored by a concurrent transaction'; end $$`
+)
+
+func (c *Client) stripe(name string) string {
+	sum := sha256.Sum256([]byte(c.tenant + "\n" + name))
+	return fmt.Sprintf("notifyq notices\n%s\n%04d", c.prefix, binary.BigEndian.Uint16(sum[:])%noticeStripes)
+}
+
+// checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.
+// Only another connection can see them.
+func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL, name string) error {
+	seen, err := c.ids(ctx, q, noticesSQL, c.tenant, name)
+	if err != nil {
+		return err
+	}
+	visible := make(map[uuid.UUID]bool, len(seen))
+	for _, id := range seen {
+		visible[id] = true
+	}
+	limited, cancel := context.WithTimeout(ctx, markTimeout) // callers' transactions may hold the whole pool
+	defer cancel()
+	committed, err := c.ids(limited, c.pool, noticesSQL, c.tenant, name)
+	for _, id := range committed {
+		if err == nil && !visible[id] {
+			_, err = q.Exec(ctx, staleSnapshotSQL)
+		}
+	}
+	return err
+}
+
+// A mark says that a key was retracted, either in one group or in all. Like a version, it is a row of user_notices with hashes
+// for its ref and key. It lasts as long as the notice's other rows.
+const (
+	addMarksSQL = `
+insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
+select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at::timestamptz, x.due_at::timestamptz
+  from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
+on conflict (tenant, ref, key) do nothing`
+
+	findMarksSQL = `
+select true from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
+ cross join lateral (select from @user_notices n where n.tenant = $1 and n.ref = x.ref::uuid and n.key = x.key offset 0) n`
+)
+
+func addMark(marks *columns, key, group string, due time.Time) {
+	ref, scope := sha256.Sum256([]byte("retracted\n"+key)), sha256.Sum256([]byte(group))
+	marks.add(uuid.UUID(ref[:16]).String(), hex.EncodeToString(scope[:16]), due.UTC().Format(time.RFC3339Nano))
+}
+
+var errUndo = errors.New("undo")
+
+// checkRetracted sets f.retracted, which stays right until the transaction ends.
+func (f *fanOut) checkRetracted(ctx context.Context) error {
+	c, n := f.c, f.n
+	var marks columns
+	addMark(&marks, n.Key, "", time.Time{})
+	stripes := []string{c.stripe(n.Key)}
+	if n.Group != "" {
+		addMark(&marks, n.Key, n.Group, time.Time{})
+		stripes = []string{min(stripes[0], c.stripe(n.Group)), max(stripes[0], c.stripe(n.Group))}
+	}
+	var oldSnapshot bool
+	err := c.query(ctx, f.q, shareNoticesSQL, []any{stripes}, []any{nil, &oldSnapshot}, nil)
+	if err == nil {
+		err = c.query(ctx, f.q, findMarksSQL, marks.args(c.tenant), []any{&f.retracted}, nil)
+	}
+	if err != nil || f.retracted || !oldSnapshot {
+		return err
+	}
+	// Inserting a mark causes a serialization failure if the snapshot has missed it.
+	err = inSavepoint(ctx, f.q, func(q store.Querier) error {
+		return cmp.Or(c.exec(ctx, q, addMarksSQL, marks.args(c.tenant)...), errUndo)
+	})
+	if errors.Is(err, errUndo) {
+		return nil
+	}
+	return err
+}

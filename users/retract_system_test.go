@@ -1,0 +1,110 @@
+package users_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/templates"
+	"github.com/notifyq/notifyq/users"
+)
+
+func (a *app) retract(key string) users.Retracted {
+	a.t.Helper()
+	done, err := a.Retract(a.t.Context(), users.Retraction{Key: key})
+	require.NoError(a.t, err)
+	return done
+}
+
+// answer makes the provider of a channel record each call and then return what result does.
+func (a *app) answer(channel notifyq.Channel, result func() error) {
+	a.worker.Providers[channel] = notifyq.ProviderConfig{Provider: notifyq.ProviderFunc(func(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+		receipt, _ := a.provider.Deliver(ctx, d)
+		return receipt, result()
+	})}
+}
+
+func TestSystemAnUnsentDigestOmitsRetractedItems(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Digest: time.Minute})
+	a.put(person("ann", "ann@example.com"))
+	a.answer(email, func() error { return notifyq.RetryAfter(errors.New("busy"), 10*time.Minute) })
+	for _, key := range []string{"a", "b", "c"} {
+		a.notify(news(key, "ann"))
+	}
+	require.Equal(t, 1, a.retract("a").Cancelled)
+	require.Equal(t, []string{"ann@example.com [b][c]"}, a.run(2*time.Minute))
+	a.retract("b")
+	require.Equal(t, []string{"ann@example.com [c]"}, a.run(time.Hour))
+	a.retract("c")
+	require.Empty(t, a.run(time.Hour))
+	require.Equal(t, notifyq.ReasonRetracted, a.job(a.provider.Deliveries()[0].Key).Reason)
+}
+
+func TestSystemARetractedJobGetsNoFurtherAttempt(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: push, Fallback: sms}, users.Via{Channel: email})
+	a.put(person("ann", "+14155550100"), person("ben", "ben@example.com"))
+	a.addDevice("ann", "phone")
+	a.addDevice("ann", "tablet")
+	a.answer(email, func() error { return notifyq.Permanent(errors.New("refused")) })
+	failed := a.notify(news("failed", "ben")).Jobs[0]
+	require.Len(t, a.run(0), 1)
+	a.retract("failed")
+	_, err := a.queue.Redrive(t.Context(), failed, op)
+	require.ErrorIs(t, err, notifyq.ErrNotRedrivable)
+
+	results := make(chan users.Retracted, 2)
+	a.answer(push, func() error {
+		done, err := a.Retract(t.Context(), users.Retraction{Key: "claimed"})
+		results <- done
+		return errors.Join(err, errors.New("busy"))
+	})
+	jobs := a.notify(news("claimed", "ann")).Jobs
+	require.NotEmpty(t, a.run(0))
+	require.Positive(t, (<-results).InFlight)
+	require.Empty(t, a.run(time.Hour))
+	for _, id := range jobs {
+		require.Equal(t, notifyq.ReasonRetracted, a.job(id).Reason)
+	}
+}
+
+func TestSystemTheBadgeIsCountedAtTheFirstAttempt(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: push, Delay: time.Minute})
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"news/push.tmpl":  {Data: []byte(`{{.User.Unread}} unread`)},
+		"news/inbox.tmpl": {Data: []byte(`{{define "title"}}News{{end}}{{define "json"}}{"data": {"text": "{{.Data.text}}"}}{{end}}`)},
+	}})
+	require.NoError(t, err)
+	a.Client, err = users.New(a.pool, a.queue, users.Config{Templates: set})
+	require.NoError(t, err)
+	a.worker = notifyq.WorkerConfig{Schema: a.db.Schema, Providers: a.worker.Providers}
+	a.Attach(&a.worker)
+	a.answer(push, func() error { return notifyq.RetryAfter(errors.New("busy"), 10*time.Minute) })
+	a.put(person("ann"))
+	a.notify(news("a", "ann"))
+	a.addDevice("ann", "phone")
+	a.notify(news("b", "ann"))
+	_, err = a.Mark(t.Context(), "ann", users.Read, users.Selection{Key: "a"})
+	require.NoError(t, err)
+	require.Equal(t, []string{"phone 1 unread"}, a.run(2*time.Minute))
+
+	_, err = a.Mark(t.Context(), "ann", users.Unread, users.Selection{Key: "a"})
+	require.NoError(t, err)
+	payload, err := templates.Payload("news", "", json.RawMessage(`{}`))
+	require.NoError(t, err)
+	_, err = a.queue.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: "own", User: "ann", Channel: push, Recipient: "phone", Payload: payload})
+	require.NoError(t, err)
+	require.Equal(t, []string{"phone 1 unread", "phone 2 unread"}, a.run(time.Hour))
+
+	page, err := a.Inbox(t.Context(), "ann", users.InboxParams{Key: "b"})
+	require.NoError(t, err)
+	require.JSONEq(t, `{"text": "b"}`, string(page.Items[0].Data))
+}

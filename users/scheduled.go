@@ -1,0 +1,101 @@
+package users
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// A scheduled item has the ID and created_at of its due time, and waits in scheduled_content. Whoever first reads the inbox after
+// that time moves it to content, so it needs no worker.
+
+// clockSkew is how far SendAt may be ahead for an item to appear at once, because the caller may have meant now.
+const clockSkew = time.Second
+
+const (
+	isDueSQL    = `n.scheduled_content is not null and n.created_at <= statement_timestamp()`
+	dueItemsSQL = `
+select n.tenant, n.ref, n.key, n.category from unnest($1::text[]::uuid[]) x (ref)
+ cross join lateral (select n.tenant, n.ref, n.key, n.category from @user_notices n where n.ref = x.ref and ` + isDueSQL + `
+                      order by n.created_at offset 0) n`
+
+	// A locked item is being shown, retracted or deleted.
+	showItemsSQL = `
+with due as materialized (
+    select n.*, x.allowed = 'true' as allowed from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (tenant, ref, key, allowed)
+     cross join lateral (select n.tenant, n.ref, n.key, n.scheduled_content from @user_notices n
+                          where n.tenant = x.tenant and n.ref = x.ref::uuid and n.key = x.key for update skip locked) n
+)
+update @user_notices n set content = case when due.allowed then due.scheduled_content end, scheduled_content = null from due
+ where due.scheduled_content is not null and n.tenant = any(array[due.tenant]) and n.ref = due.ref and n.key = due.key`
+)
+
+type dueItem struct {
+	ref                   uuid.UUID
+	tenant, key, category string
+}
+
+// showDue moves the due items of users in any tenants to their inboxes, and drops those whose channel is off. q is the pool or a
+// transaction. In a read-only transaction, the items stay hidden.
+func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID) error {
+	var due []dueItem
+	var item dueItem
+	err := c.query(ctx, q, dueItemsSQL, []any{uuid.UUIDs(refs).Strings()}, []any{&item.tenant, &item.ref, &item.key, &item.category}, func() error {
+		due = append(due, item)
+		return nil
+	})
+	if err != nil || len(due) == 0 {
+		return err
+	}
+	show := func(q store.Querier) error { return c.showItems(ctx, q, refs, due) }
+	if q == store.Querier(c.pool) {
+		err = store.InTx(ctx, c.pool, show)
+	} else {
+		err = inSavepoint(ctx, q, show)
+	}
+	if store.IsReadOnly(err) {
+		return nil
+	}
+	return err
+}
+
+func (c *Client) showItems(ctx context.Context, q store.Querier, refs []uuid.UUID, due []dueItem) error {
+	chosen, err := c.loadChoices(ctx, q, refs...)
+	if err != nil {
+		return err
+	}
+	var rows columns
+	byCategory := map[string]*fanOut{}
+	for _, item := range due {
+		f := byCategory[item.category]
+		if f == nil {
+			f = &fanOut{c: c, q: q, n: &Notice{Category: item.category}, chosen: chosen}
+			if _, err := f.loadCategory(ctx); err != nil {
+				return err
+			}
+			byCategory[item.category] = f
+		}
+		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(f.allows(&addressee{ref: item.ref}, Inbox)))
+	}
+	return c.exec(ctx, q, showItemsSQL, rows.args()...)
+}
+
+// planItem renders a user's inbox item. As with a job that waits, the preference at its time decides, but an opt-in channel also
+// needs consent now.
+func (f *fanOut) planItem(a *addressee, via *Via) (err error) {
+	scheduled := a.sendAt.After(f.now.Add(clockSkew))
+	expired := f.n.Local && !f.n.SendAt.IsZero() && !a.expiresAt.IsZero() && !a.expiresAt.After(f.now)
+	if f.n.Sensitive || expired || scheduled && f.outdated || (!scheduled || via.OptIn) && !f.allows(a, Inbox) {
+		return nil
+	}
+	if scheduled {
+		a.notice, a.createdAt, a.dueAt = noticeID(a.sendAt), a.sendAt, latest(a.dueAt, a.sendAt)
+	}
+	a.item, err = f.payloads.item(&a.User)
+	a.reached = a.item != nil
+	return err
+}
