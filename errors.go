@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/intake/references"
+	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
@@ -106,6 +107,12 @@ func init() {
 		return core.Parts{
 			Store: c.store, Log: c.log, Scoped: c.tenant != nil, DatabaseError: databaseError, CheckText: checkText, CheckName: checkName,
 			CheckChannel: func(field, name string) error { return checkChannel(field, Channel(name)) },
+			Rules:        func(p any) (category.Rules, error) { return p.(*Policy).rules() }, ServedChannels: c.servedChannels,
+			Collect: func(ctx context.Context, warning string) {
+				if ctx.Value(warningsKey{}) != nil {
+					c.reportWarnings(ctx, "", warning)
+				}
+			},
 			ReportEvents: c.cfg.ReportEvents, Canonicals: c.suppressionAddresses, Hooked: c.hooked, MissingFiles: c.missingFiles,
 			Wake:      func(ctx context.Context) { c.wakers.wake(ctx); c.relays.wake(ctx) },
 			Canonical: func(channel, recipient string) string { return c.suppressionAddress(Channel(channel), recipient) },

@@ -251,6 +251,12 @@ func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 	c.reportWarnings(ctx, action, found...)
 }
 
+func (c *Client) servedChannels(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	return c.channels.Served(ctx, c.store, c.pool)
+}
+
 // reportWarnings passes warnings to the context's collector, or else logs them.
 func (c *Client) reportWarnings(ctx context.Context, action string, found ...string) {
 	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {

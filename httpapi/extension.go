@@ -41,7 +41,7 @@ func (a *apiHandler) Disable(detail string, routes ...route.Route) {
 
 func (a *apiHandler) endpointOf(r *route.Route) endpoint {
 	e := endpoint{
-		op: r.Op, scope: Scope(r.Scope), allTenants: r.AllTenants, anyTenant: !r.Global, problems: r.Problems,
+		op: r.Op, scope: Scope(r.Scope), allTenants: r.AllTenants, anyTenant: !r.Global, problems: r.Problems, warns: r.Warns,
 		serve: func(ctx context.Context, c *call) (reply, error) {
 			named := c.query.Get("tenant")
 			if named != "" && !c.allTenants && named != c.tenant {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -64,6 +65,14 @@ func (cat *Category) via(channel notifyq.Channel) *Via {
 		return nil
 	}
 	return &cat.Via[i]
+}
+
+// channelNames returns the channels and fallbacks of all entries.
+func (cat *Category) channelNames() (all []notifyq.Channel) {
+	for _, channel := range cat.channels() {
+		all = append(all, channel)
+	}
+	return all
 }
 
 func (c *Client) checkCategory(name string, cat *Category) error {
@@ -126,30 +135,49 @@ insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on 
 )
 
 // SetCategory declares or replaces a category for all tenants, so a client from [Client.ForTenant] cannot call it. The name has
-// the syntax of a channel name, and there can be 200. Waiting jobs keep their channels and times.
+// the syntax of a channel name, and there can be 200. Waiting jobs keep their channels and times. A change is recorded
+// in the audit log.
 func (c *Client) SetCategory(ctx context.Context, name string, cat Category) error {
 	if err := cmp.Or(c.checkUnscoped(), c.checkCategory(name, &cat)); err != nil {
 		return err
 	}
-	definition, _ := json.Marshal(cat) // it has only strings, numbers and booleans
-	return c.write(ctx, "set category", func(q store.Querier) error {
-		if err := c.lock(ctx, q, "categories"); err != nil { // for an exact count
+	err := c.write(ctx, "set category", func(q store.Querier) error {
+		all, err := c.lockCategories(ctx, q)
+		if old := all[name]; err != nil || old.Title == cat.Title && slices.Equal(old.Via, cat.Via) {
 			return err
 		}
-		all, err := c.categories(ctx, q, categoriesSQL)
-		if err != nil {
-			return err
-		}
-		for other := range all {
-			if other != name && strings.EqualFold(other, name) { // unsubscribes ignore the case
-				return invalid("Name", "must differ from other categories in more than case")
-			}
-		}
-		if _, exists := all[name]; !exists && len(all) >= maxCategories {
-			return invalid("Name", fmt.Sprintf("must be an existing category, because there are already %d", maxCategories))
-		}
-		return c.exec(ctx, q, setCategorySQL, name, string(definition))
+		return c.storeCategory(ctx, q, all, name, cat, store.By{Actor: core.ActorOf(ctx)})
 	})
+	if err == nil {
+		c.warnOfChannels(ctx, "set category", "Via", cat.channelNames()...)
+	}
+	return err
+}
+
+// lockCategories returns all categories, which nobody else can change until the transaction ends.
+func (c *Client) lockCategories(ctx context.Context, q store.Querier) (map[string]Category, error) {
+	if err := c.lock(ctx, q, "categories"); err != nil {
+		return nil, err
+	}
+	return c.categories(ctx, q, categoriesSQL)
+}
+
+// storeCategory also adds the category to all, which is from lockCategories.
+func (c *Client) storeCategory(ctx context.Context, q store.Querier, all map[string]Category, name string, cat Category, by store.By) error {
+	for other := range all {
+		if other != name && strings.EqualFold(other, name) { // unsubscribes ignore the case
+			return invalid("Name", "must differ from other categories in more than case")
+		}
+	}
+	if _, exists := all[name]; !exists && len(all) >= maxCategories {
+		return invalid("Name", fmt.Sprintf("must be an existing category, because there are already %d", maxCategories))
+	}
+	all[name] = cat
+	definition, _ := json.Marshal(cat) // it has only strings, numbers and booleans
+	if err := c.exec(ctx, q, setCategorySQL, name, string(definition)); err != nil {
+		return err
+	}
+	return c.core.Store.AuditCategory(ctx, q, "set_category", name, by)
 }
 
 func (c *Client) checkUnscoped() error {
@@ -167,10 +195,14 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 	}
 	return c.write(ctx, "delete category", func(q store.Querier) error {
 		var found bool
-		if err := c.query(ctx, q, deleteCategorySQL, []any{name}, []any{&found}, nil); err != nil || found {
-			return err
+		err := c.lock(ctx, q, "categories")
+		if err == nil {
+			err = c.query(ctx, q, deleteCategorySQL, []any{name}, []any{&found}, nil)
 		}
-		return notifyq.ErrNotFound
+		if err != nil || !found {
+			return cmp.Or(err, notifyq.ErrNotFound)
+		}
+		return c.core.Store.AuditCategory(ctx, q, "delete_category", name, store.By{Actor: core.ActorOf(ctx)})
 	})
 }
 

@@ -1,7 +1,7 @@
 // Package users sends notifications to people instead of addresses. It stores their addresses, devices, preferences and
 // inboxes, and [Client.Notify] expands one event to a job for each user, channel and device.
 //
-// Writes can join the application's transaction; see [Client.In]. Workers need [Client.Attach].
+// Start with [Open], which connects a client, templates and a worker. Writes can join the application's transaction; see [Client.In].
 package users
 
 import (
@@ -29,8 +29,8 @@ import (
 
 // Config configures a [Client]. The zero value is ready to use. The schema and the logger are those of the queue's client.
 type Config struct {
-	// URL is the public address at which [Client.Handler] is served. Unsubscribe links need it, and also
-	// Policy.Unsubscribe on their category.
+	// URL is the public address below which /me/ is served, such as "https://example.com". Do not include /me. Unsubscribe
+	// links need it, and also Policy.Unsubscribe on their category.
 	URL string
 	// Templates renders notices. Without it, Notice.Extra holds the payloads.
 	Templates *templates.Set
@@ -55,6 +55,9 @@ type Client struct {
 	cfg     Config
 	prefix  string // the quoted schema and a dot
 	streams *hub
+
+	channels []notifyq.Channel // that have a provider in some process; known only after Open
+	logged   *loggedWarnings
 
 	sweptAt   *atomic.Pointer[time.Time] // see removeDeadDevices
 	inboxCaps *inboxCaps
@@ -90,11 +93,12 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	c := &Client{
 		pool: pool, root: queue, queue: queue.ForTenant(""), core: parts, cfg: cfg, prefix: schema.Quote(parts.Store.Schema()) + ".",
 		sweptAt: new(atomic.Pointer[time.Time]),
-		streams: newHub(), inboxCaps: new(inboxCaps),
+		logged:  new(loggedWarnings), streams: newHub(), inboxCaps: new(inboxCaps),
 	}
 	if cfg.Templates != nil {
 		parts.MissingFiles.Store(new(c.missingFiles))
 	}
+	c.warnOfURL(context.Background(), "configure users")
 	return c, nil
 }
 

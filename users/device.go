@@ -114,6 +114,7 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 	if err != nil {
 		return err
 	}
+	c.warnOfChannels(ctx, "add device", "Device", d.Channel)
 	return c.write(ctx, "add device", func(q store.Querier) error {
 		locked, err := c.lockUser(ctx, q, id)
 		if err != nil {

@@ -28,21 +28,19 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	var clientConfig notifyq.ClientConfig
-	set.Attach(&clientConfig) // before NewClient
-	client, err := notifyq.NewClient(pool, clientConfig)
+	sms := &notifyqtest.Provider{}
+	app, err := users.Open(ctx, pool, users.Setup{
+		Config: users.Config{Templates: set},
+		Worker: notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}}},
+		Categories: map[string]users.Declaration{
+			"mention": {Via: []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelSMS}}, Policy: &notifyq.Policy{}},
+		},
+	})
 	if err != nil {
 		panic(err)
 	}
-	people, err := users.New(pool, client, users.Config{Templates: set})
-	if err != nil {
-		panic(err)
-	}
+	people := app.Users
 
-	err = people.SetCategory(ctx, "mention", users.Category{Via: []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelSMS}}})
-	if err != nil {
-		panic(err)
-	}
 	err = people.Put(ctx, users.User{ID: "ann", Addresses: map[notifyq.Channel]string{notifyq.ChannelSMS: "+15550100"}})
 	if err != nil {
 		panic(err)
@@ -55,11 +53,8 @@ func Example() {
 	}
 	fmt.Println("unreached:", result.Unreached)
 
-	// In production, pass this configuration to notifyq.NewWorker, and also call people.Run.
-	sms := &notifyqtest.Provider{}
-	workerConfig := notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}}}
-	people.Attach(&workerConfig)
-	if err := notifyqtest.RunDue(ctx, pool, workerConfig); err != nil {
+	// In production, call app.Run instead.
+	if err := notifyqtest.RunDue(ctx, pool, app.WorkerConfig()); err != nil {
 		panic(err)
 	}
 	for _, d := range sms.Deliveries() {

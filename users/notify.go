@@ -97,6 +97,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if !c.joined() && len(f.jobIDs) > 0 {
 		c.core.Wake(ctx)
 	}
+	c.warnOfExtra(ctx, &n, &f.category)
 	return f.result(ctx), nil
 }
 

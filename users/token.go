@@ -156,6 +156,7 @@ func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (
 func (c *Client) PreferencesURL(ctx context.Context, id string) (link string, err error) {
 	err = c.readUser(ctx, "create link", id, func(_ store.Querier, u signer) error {
 		link = c.cfg.URL + pagePath + u.link(subject{})
+		c.warnOfURL(ctx, "create link")
 		return nil
 	})
 	return link, err

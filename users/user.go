@@ -128,6 +128,9 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 			refusals = append(refusals, r.err)
 		}
 	}
+	if refusals == nil {
+		c.warnOfAddresses(ctx, users)
+	}
 	if len(refusals) == 1 {
 		return refusals[0]
 	}

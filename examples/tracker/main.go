@@ -77,15 +77,11 @@ func serve(ctx context.Context, pool *pgxpool.Pool, schema string) error {
 		return err
 	}
 	defer listener.Close()
-	t, err := newTracker(ctx, pool, schema, "http://"+listener.Addr().String())
+	t, err := newTracker(ctx, pool, schema, "http://"+listener.Addr().String(), notifyq.ProviderFunc(printMessage))
 	if err != nil {
 		return err
 	}
 	if err := t.seed(ctx); err != nil {
-		return err
-	}
-	worker, err := notifyq.NewWorker(pool, t.workerConfig(notifyq.ProviderFunc(printMessage)))
-	if err != nil {
 		return err
 	}
 	server := &http.Server{Handler: t.routes(), ReadHeaderTimeout: 10 * time.Second}
@@ -93,8 +89,7 @@ func serve(ctx context.Context, pool *pgxpool.Pool, schema string) error {
 
 	group, ctx := errgroup.WithContext(ctx)
 	context.AfterFunc(ctx, func() { _ = server.Close() })
-	group.Go(func() error { return worker.Run(ctx) })
-	group.Go(func() error { return t.people.Run(ctx) })
+	group.Go(func() error { return t.app.Run(ctx) })
 	group.Go(func() error {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			return err

@@ -17,7 +17,7 @@ import (
 // Need: mention 50 watchers by email, on Slack and on all their devices.
 // The jobs are stored with the issue, all or none.
 
-var mentions = users.Category{Title: "Mentions", Via: []users.Via{
+var mentions = users.Declaration{Title: "Mentions", Policy: optional, Via: []users.Via{
 	{Channel: users.Inbox}, {Channel: slack}, {Channel: push}, emailIfUnread,
 }}
 
@@ -53,13 +53,7 @@ func (t *tracker) openPreferences(w http.ResponseWriter, r *http.Request) error 
 	return err
 }
 
-func (t *tracker) setPolicies(ctx context.Context) (err error) {
-	optional, essential := notifyq.Policy{Unsubscribe: true}, notifyq.Policy{Essential: true}
-	for name, policy := range map[string]notifyq.Policy{"mention": optional, "comment": optional, "summary": optional, "invoice": essential} {
-		err = errors.Join(err, t.queue.Policies().Set(ctx, name, policy, notifyq.Operation{Actor: "tracker"}))
-	}
-	return err
-}
+var optional, essential = &notifyq.Policy{Unsubscribe: true}, &notifyq.Policy{Essential: true}
 
 // Need: a bell with an unread count, and email only if unread.
 // With this token, web/bell.js reads the inbox and its stream from users.Client.Handler.
@@ -88,7 +82,7 @@ func (t *tracker) eraseUser(ctx context.Context, id string) error {
 // Need: a daily summary at 08:00 in each user's time zone.
 // Call it the day before. It is safe to repeat, even after a change of address or zone.
 
-var summaries = users.Category{Title: "Daily summary", Via: []users.Via{{Channel: email}}}
+var summaries = users.Declaration{Title: "Daily summary", Policy: optional, Via: []users.Via{{Channel: email}}}
 
 func (t *tracker) scheduleSummary(ctx context.Context, day time.Time, everyone []string) error {
 	eight := time.Date(day.Year(), day.Month(), day.Day(), 8, 0, 0, 0, time.UTC)
@@ -105,9 +99,9 @@ func (t *tracker) scheduleSummary(ctx context.Context, day time.Time, everyone [
 // Need: templates, digests and an HTML invoice.
 // templates/comment lists a digest's items. The invoice's template does not, so each invoice keeps its own HTML.
 
-var comments = users.Category{Title: "Comments", Via: []users.Via{{Channel: email, Digest: wait}}}
+var comments = users.Declaration{Title: "Comments", Policy: optional, Via: []users.Via{{Channel: email, Digest: wait}}}
 
-var invoices = users.Category{Title: "Invoices", Via: []users.Via{{Channel: email, Digest: wait}}}
+var invoices = users.Declaration{Title: "Invoices", Policy: essential, Via: []users.Via{{Channel: email, Digest: wait}}}
 
 func (t *tracker) announceComment(ctx context.Context, tx pgx.Tx, c comment, watchers []string) error {
 	_, err := t.people.In(tx).Notify(ctx, users.Notice{

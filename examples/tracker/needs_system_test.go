@@ -31,7 +31,7 @@ func start(t *testing.T, n int) fixture {
 	pool, err := connect(t.Context(), db.URL, db.Schema)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	tr, err := newTracker(t.Context(), pool, db.Schema, "https://tracker.example")
+	tr, err := newTracker(t.Context(), pool, db.Schema, "https://tracker.example", new(notifyqtest.Provider))
 	require.NoError(t, err)
 	for i := range n {
 		require.NoError(t, tr.saveAccount(t.Context(), sample(i+1)))
@@ -57,7 +57,11 @@ func (f fixture) after(d time.Duration) *notifyqtest.Provider {
 	f.t.Helper()
 	var provider notifyqtest.Provider
 	require.NoError(f.t, notifyqtest.Advance(f.t.Context(), f.pool, f.schema, d))
-	require.NoError(f.t, notifyqtest.RunDue(f.t.Context(), f.pool, f.workerConfig(&provider)))
+	cfg := f.app.WorkerConfig()
+	for channel := range cfg.Providers {
+		cfg.Providers[channel] = notifyq.ProviderConfig{Provider: &provider}
+	}
+	require.NoError(f.t, notifyqtest.RunDue(f.t.Context(), f.pool, cfg))
 	return &provider
 }
 
@@ -71,7 +75,7 @@ func (f fixture) onlyEmail(sent *notifyqtest.Provider, to string) message.Email 
 
 func (f fixture) jobs(p notifyq.ListParams) []notifyq.Job {
 	f.t.Helper()
-	found, err := f.queue.List(f.t.Context(), p)
+	found, err := f.app.Queue.List(f.t.Context(), p)
 	require.NoError(f.t, err)
 	return found.Jobs
 }

@@ -54,12 +54,12 @@ type (
 
 type tracker struct {
 	pool        *pgxpool.Pool
-	queue       *notifyq.Client
+	app         *users.App
 	people      *users.Client
 	schema, url string
 }
 
-func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string) (*tracker, error) {
+func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string, provider notifyq.Provider) (*tracker, error) {
 	folder, err := fs.Sub(files, "templates")
 	if err != nil {
 		return nil, err
@@ -68,28 +68,18 @@ func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string) (*t
 	if err != nil {
 		return nil, err
 	}
-	t := &tracker{pool: pool, schema: schema, url: url}
-	if t.queue, err = notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema}); err != nil {
-		return nil, err
-	}
-	if t.people, err = users.New(pool, t.queue, users.Config{Templates: set, URL: url}); err != nil {
+	p := notifyq.ProviderConfig{Provider: provider}
+	app, err := users.Open(ctx, pool, users.Setup{
+		Config:     users.Config{Templates: set, URL: url},
+		Client:     notifyq.ClientConfig{Schema: schema},
+		Worker:     notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{email: p, slack: p, push: p}},
+		Categories: map[string]users.Declaration{"mention": mentions, "comment": comments, "summary": summaries, "invoice": invoices},
+	})
+	if err != nil {
 		return nil, err
 	}
 	_, err = pool.Exec(ctx, tables)
-	return t, errors.Join(err,
-		t.people.SetCategory(ctx, "mention", mentions),
-		t.people.SetCategory(ctx, "comment", comments),
-		t.people.SetCategory(ctx, "summary", summaries),
-		t.people.SetCategory(ctx, "invoice", invoices),
-		t.setPolicies(ctx),
-	)
-}
-
-func (t *tracker) workerConfig(provider notifyq.Provider) notifyq.WorkerConfig {
-	p := notifyq.ProviderConfig{Provider: provider}
-	cfg := notifyq.WorkerConfig{Schema: t.schema, Providers: map[notifyq.Channel]notifyq.ProviderConfig{email: p, slack: p, push: p}}
-	t.people.Attach(&cfg)
-	return cfg
+	return &tracker{pool: pool, app: app, people: app.Users, schema: schema, url: url}, err
 }
 
 // sample returns the nth sample account. The first is Ann's.

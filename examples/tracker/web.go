@@ -40,7 +40,7 @@ func (t *tracker) routes() http.Handler {
 
 	mux := http.NewServeMux()
 	mux.Handle("/", http.NewCrossOriginProtection().Handler(app))
-	mux.Handle("/me/", t.people.Handler()) // it has its own credentials, and mail clients post to it
+	t.app.Mount(mux) // its routes have their own credentials, and mail clients post to them
 	return mux
 }
 

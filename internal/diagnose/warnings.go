@@ -302,6 +302,19 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 	}
 }
 
+// Served returns the channels that workers serve, or none if it cannot read them.
+func (c *ChannelCache) Served(ctx context.Context, s *store.Store, pool *pgxpool.Pool) []string {
+	if list := c.latest.Load(); list.decides("") {
+		return list.names
+	}
+	names, err := s.ServedChannels(ctx, pool)
+	if err != nil {
+		return nil
+	}
+	c.latest.Store(&channelList{names, time.Now()})
+	return names
+}
+
 func (l *channelList) decides(channel string) bool {
 	if l == nil {
 		return false

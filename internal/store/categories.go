@@ -56,6 +56,15 @@ func (s *Store) DeletePolicy(ctx context.Context, q Querier, k PolicyKey, by By)
 	return s.changed(ctx, q, deletePolicySQL, k.Override, k.Tenant, k.Category, by.Actor, by.Reason)
 }
 
+var auditCategorySQL = register(`
+insert into @operations (id, what, category, actor, reason) overriding system value values ({operation_id}, $1, $2, $3, $4)`)
+
+// AuditCategory records a change to a category of package users.
+func (s *Store) AuditCategory(ctx context.Context, tx Querier, what, category string, by By) error {
+	_, err := tx.Exec(ctx, s.sql(auditCategorySQL), what, category, by.Actor, by.Reason)
+	return err
+}
+
 const selectPoliciesSQL = `select p.override, p.tenant, p.category, p.rules::text, p.updated_at from @category_policies p`
 
 var policyKeyColumns = columns[PolicyKey]{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/route"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/users"
@@ -22,7 +23,7 @@ func (s server) noticeRoutes() []route.Route {
 		Op: operation("notify-users", http.MethodPost, "/notices", "Notify up to 1,000 users",
 			"Stores a job for each user, channel and device of the category, and their inbox items, all or none. Each user gets an "+
 				"idempotency key once, so it is safe to retry after any failure."),
-		Scope: string(httpapi.ScopeSchedule), Serve: s.notify, Body: notice{}, Batch: true,
+		Scope: string(httpapi.ScopeSchedule), Serve: s.notify, Body: notice{}, Batch: true, Warns: true,
 		Example:  `{"idempotencyKey": "comment-17", "category": "mention", "to": ["u1"], "data": {"issue": "Login fails"}}`,
 		Response: noticeResult{}, Returns: "The new jobs, and the users who got none", Problems: []int{http.StatusConflict},
 	}, {
@@ -76,7 +77,7 @@ type noticeResult struct {
 	Replayed  []string `json:"replayed" nullable:"false" doc:"The users who got the notice from an earlier request"`
 	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out, or the notice was replaced"`
 	Retracted bool     `json:"retracted,omitempty" doc:"The notice was retracted, so nothing was stored"`
-	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached"`
+	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached, or after a probable mistake such as an unused entry of extra"`
 }
 
 var priorities = map[string]notifyq.Priority{
@@ -174,7 +175,7 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (any, error) {
 			Delay: v.DelaySeconds.Duration(), Digest: v.DigestSeconds.Duration(), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
 		}
 	})}
-	return encodeCategory(name, cat), s.users.SetCategory(ctx, name, cat)
+	return encodeCategory(name, cat), s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat)
 }
 
 func (s server) getCategory(ctx context.Context, c *route.Call) (any, error) {
@@ -192,7 +193,7 @@ func (s server) deleteCategory(ctx context.Context, c *route.Call) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	return deleted, s.users.DeleteCategory(ctx, c.Request.PathValue("name"))
+	return deleted, s.users.DeleteCategory(core.WithActor(ctx, c.Actor), c.Request.PathValue("name"))
 }
 
 func (s server) listCategories(ctx context.Context, _ *route.Call) (any, error) {

@@ -25,7 +25,7 @@ func (s server) userRoutes() []route.Route {
 	return []route.Route{{
 		Op: operation("put-user", http.MethodPut, userPath, "Create or replace a user",
 			"Waiting jobs follow a changed address. An address that is left out is removed. Devices and preferences are kept."),
-		Scope: scopeUsers, Serve: s.putUser, Body: user{}, Example: "{" + userMembers + "}",
+		Scope: scopeUsers, Warns: true, Serve: s.putUser, Body: user{}, Example: "{" + userMembers + "}",
 		Response: storedUser{}, Returns: "The user", Problems: missingOrPurging,
 	}, {
 		Op:    operation("get-user", http.MethodGet, userPath, "Get a user", ""),
@@ -33,12 +33,12 @@ func (s server) userRoutes() []route.Route {
 	}, {
 		Op: operation("put-users", http.MethodPost, "/users/batch", "Create or replace up to 1,000 users",
 			"Stores all of them or none. A refusal names every invalid user."),
-		Scope: scopeUsers, Serve: s.putUsers, Body: userBatch{}, Batch: true, Example: `{"users": [{"id": "u1", ` + userMembers + `}]}`,
+		Scope: scopeUsers, Warns: true, Serve: s.putUsers, Body: userBatch{}, Batch: true, Example: `{"users": [{"id": "u1", ` + userMembers + `}]}`,
 		Response: storedUsers{}, Returns: "The number of users", Problems: []int{http.StatusConflict},
 	}, {
 		Op: operation("add-device", http.MethodPost, userPath+"/devices", "Register a device",
 			"Repeat the request whenever the app starts. A token that belonged to another user moves to this one."),
-		Scope: scopeUsers, Serve: s.changeDevice((*users.Client).AddDevice), Body: device{}, Example: tokenMember,
+		Scope: scopeUsers, Warns: true, Serve: s.changeDevice((*users.Client).AddDevice), Body: device{}, Example: tokenMember,
 		Response: devices{}, Returns: "The user's devices", Problems: missingOrPurging,
 	}, {
 		Op:    operation("list-devices", http.MethodGet, userPath+"/devices", "List a user's devices", ""),

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -38,10 +39,29 @@ type Parts struct {
 	Canonical func(channel, recipient string) string
 	// Canonicals returns those forms for all channels.
 	Canonicals func(recipient string) []string
+	// Rules validates a *notifyq.Policy, and returns its stored form.
+	Rules func(policy any) (category.Rules, error)
+	// Collect adds a warning to those of notifyq.Client.WithWarnings, if ctx came from it.
+	Collect func(ctx context.Context, warning string)
+	// ServedChannels returns the channels of the registered workers as of a second ago, or none after an error.
+	ServedChannels func(ctx context.Context) []string
 }
 
 // Of returns a client's parts. The root package sets it during initialization.
 var Of func(client Client) Parts
+
+type actorKey struct{}
+
+// WithActor names the caller for the audit log, for the calls that take no notifyq.Operation.
+func WithActor(ctx context.Context, actor string) context.Context {
+	return context.WithValue(ctx, actorKey{}, actor)
+}
+
+// ActorOf returns the actor of [WithActor], or "".
+func ActorOf(ctx context.Context) string {
+	actor, _ := ctx.Value(actorKey{}).(string)
+	return actor
+}
 
 // Attachment records that an Attach method has wrapped the hooks of a configuration C. It is embedded in notifyq.ClientConfig and
 // notifyq.WorkerConfig under an unexported name, and adds no exported field or method to them.

@@ -45,6 +45,8 @@ type Route struct {
 	Global bool
 	// AllTenants rejects callers that are restricted to a tenant.
 	AllTenants bool
+	// Warns adds the library's warnings to the response, as for an operator action.
+	Warns bool
 
 	// Handler serves end users, and does its own authentication, validation and limiting. The other fields only document it.
 	Handler http.Handler

@@ -1,0 +1,24 @@
+package api_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestCategoryChangesAreAuditedWithTheirActor(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	s.ok(root, "PUT /categories/mention", `{"via": [{"channel": "INBOX"}, {"channel": "EMAIL"}]}`) // unchanged
+	s.ok(root, "DELETE /categories/mention", "")
+	type entry struct{ Action, Actor, Category string }
+	log := parse[struct{ Items []entry }](t, s.ok("*:read", "GET /audit-log", ""))
+	require.Equal(t, []entry{{"delete_category", "test", "mention"}, {"set_category", "test", "mention"}}, log.Items)
+}
+
+func TestAnUnusedExtraGetsAWarning(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	body := `{"idempotencyKey": "a", "category": "mention", "to": ["` + ann + `"], "data": {"issue": "a"}, "extra": {"SMS": {}}}`
+	require.Contains(t, parse[struct{ Warning string }](t, s.ok(acme, "POST /notices", body)).Warning, "Extra[SMS] is ignored")
+}

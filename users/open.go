@@ -1,0 +1,312 @@
+package users
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/declared"
+	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/store/schema"
+	"github.com/notifyq/notifyq/unsubscribe"
+)
+
+// Setup is everything that [Open] connects. Give every process of an application the same Config and Categories.
+type Setup struct {
+	Config Config
+	// Client gets a validator in Payloads for each channel that has none: the one in Remote, or else the provider's method
+	// "CheckPayload(json.RawMessage) error", which the built-in providers have. An entry of Payloads or Recipients also applies
+	// to its subchannels, unless they have their own.
+	Client notifyq.ClientConfig
+	// Worker has this process's providers. Without any, the process only schedules. Open sets Client and AutoSuppress, and
+	// derives the defaults of Schema, Logger and UnsubscribeURL.
+	Worker notifyq.WorkerConfig
+	// Remote lists the channels that other processes serve, each with its provider's validator, such as smtp.Check, or nil.
+	Remote map[notifyq.Channel]func(payload json.RawMessage) error
+	// Categories has the declarations by name. Stored categories that it omits are left alone.
+	Categories map[string]Declaration
+}
+
+// Declaration is a [Category] with its policy and templates.
+type Declaration struct {
+	Title string
+	Via   []Via
+	// Policy is required, because it decides what an unsubscribe stops. Set Essential for messages such as password resets,
+	// or Unsubscribe to add a link. An empty policy does neither.
+	Policy *notifyq.Policy
+	// Templates lists the values of Notice.Template that the category uses. It defaults to the category's name.
+	Templates []string
+}
+
+// App is the result of [Open]. It is safe for concurrent use, and need not be closed.
+type App struct {
+	Queue *notifyq.Client
+	Users *Client
+
+	worker notifyq.WorkerConfig
+}
+
+// Observer watches the worker of [App.Run]. A *metrics.Collector is one.
+type Observer interface {
+	InstrumentProvider(channel notifyq.Channel, p notifyq.Provider) notifyq.Provider
+	AddWorker(stats func() notifyq.WorkerStats) (remove func())
+	Run(ctx context.Context)
+}
+
+// Open creates the clients and the worker's configuration, and stores the categories and their policies. It returns
+// [notifyq.ErrInvalid] and stores nothing if a declaration cannot work. It does not migrate the database, and returns
+// [notifyq.ErrSchema] if that is needed.
+//
+// An operator's change to a category or policy stays until a process declares a value that it never had before. Otherwise, the
+// declaration of the process that started last applies.
+func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
+	channels := slices.Concat(slices.Collect(maps.Keys(s.Worker.Providers)), slices.Collect(maps.Keys(s.Remote)))
+	slices.Sort(channels)
+	channels = slices.Compact(channels)
+	cfg, err := s.clientConfig(channels)
+	if err != nil {
+		return nil, err
+	}
+	a := &App{worker: s.Worker}
+	if a.Queue, err = notifyq.NewClient(pool, cfg); err != nil {
+		return nil, within("Client.", err)
+	}
+	if a.Users, err = New(pool, a.Queue, s.Config); err != nil {
+		return nil, within("Config.", err)
+	}
+	c := a.Users
+	c.channels = channels
+	faults := []error{a.configureWorker()}
+	for _, channel := range slices.Sorted(maps.Keys(s.Remote)) {
+		faults = append(faults, c.core.CheckChannel("Remote", string(channel)))
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Categories)) {
+		faults = append(faults, within(fmt.Sprintf("Categories[%s].", name), c.checkDeclaration(name, s.Categories[name])))
+	}
+	if err := errors.Join(faults...); err != nil {
+		return nil, err
+	}
+	if _, err := schema.Check(ctx, pool, c.core.Store.Schema()); err != nil {
+		return nil, c.mapError("open", err)
+	}
+	if err := c.declare(ctx, s.Categories); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, error) {
+	cfg := s.Client
+	var badPayloads, badRecipients error
+	cfg.Payloads, badPayloads = forSubchannels("Client.Payloads", cfg.Payloads, channels)
+	cfg.Recipients, badRecipients = forSubchannels("Client.Recipients", cfg.Recipients, channels)
+	for _, channel := range channels {
+		if _, own := cfg.Payloads[channel]; own {
+			continue
+		}
+		if cfg.Payloads[channel] = s.Remote[channel]; s.Remote[channel] == nil {
+			cfg.Payloads[channel] = validatorOf(s.Worker.Providers[channel])
+		}
+	}
+	if s.Config.Templates != nil {
+		s.Config.Templates.Attach(&cfg)
+	}
+	return cfg, errors.Join(badPayloads, badRecipients)
+}
+
+// forSubchannels returns a copy of given in which each channel has the nearest entry that covers it.
+func forSubchannels[F any](field string, given map[notifyq.Channel]F, channels []notifyq.Channel) (map[notifyq.Channel]F, error) {
+	all := map[notifyq.Channel]F{}
+	var err error
+	for _, general := range slices.Sorted(maps.Keys(given)) { // a channel sorts before its subchannels
+		err = cmp.Or(err, checkServed(field, general, channels))
+		all[general] = given[general]
+		for _, channel := range covered(general, channels) {
+			all[channel] = given[general]
+		}
+	}
+	return all, err
+}
+
+// validatorOf accepts what every provider of a failover list accepts. It cannot see the tenant, so it also accepts what any account does.
+func validatorOf(p notifyq.ProviderConfig) func(json.RawMessage) error {
+	route := cmp.Or(p.Route, &notifyq.Route{Failover: []notifyq.ProviderConfig{p}})
+	return func(payload json.RawMessage) (err error) {
+		for _, m := range route.Failover {
+			err = cmp.Or(err, declared.CheckPayload(m.Provider, payload))
+		}
+		accepts := func(m notifyq.ProviderConfig) bool { return declared.CheckPayload(m.Provider, payload) == nil }
+		if err != nil && slices.ContainsFunc(route.Accounts, accepts) {
+			return nil
+		}
+		return err
+	}
+}
+
+func (a *App) configureWorker() error {
+	c, w := a.Users, &a.worker
+	w.Client, w.AutoSuppress, w.Providers = a.Queue, true, maps.Clone(w.Providers)
+	w.Schema, w.Logger = cmp.Or(w.Schema, c.core.Store.Schema()), cmp.Or(w.Logger, c.core.Log)
+	if w.UnsubscribeURL == "" && c.cfg.URL != "" {
+		w.UnsubscribeURL = c.cfg.URL + "/unsubscribe"
+	}
+	c.Attach(w)
+	if !a.works() {
+		return nil
+	}
+	_, err := notifyq.NewWorker(c.pool, *w) // only to validate, because Run adds its observers first
+	return within("Worker.", err)
+}
+
+func (a *App) works() bool { return len(a.worker.Providers) > 0 || a.worker.MaintenanceOnly }
+
+func (c *Client) checkDeclaration(name string, d Declaration) error {
+	if err := c.checkCategory(name, &Category{Title: d.Title, Via: d.Via}); err != nil {
+		return err
+	}
+	var used []notifyq.Channel
+	for i, v := range d.Via {
+		if v.Channel == Inbox {
+			used = append(used, Inbox)
+			continue
+		}
+		field := fmt.Sprintf("Via[%d].", i)
+		if err := cmp.Or(checkServed(field+"Channel", v.Channel, c.channels), checkServed(field+"Fallback", v.Fallback, c.channels)); err != nil {
+			return err
+		}
+		used = slices.Concat(used, covered(v.Channel, c.channels), covered(v.Fallback, c.channels))
+	}
+	return cmp.Or(c.checkPolicy(d.Policy), c.checkFiles(name, d.Templates, used))
+}
+
+func (c *Client) checkPolicy(p *notifyq.Policy) error {
+	switch {
+	case p == nil:
+		return invalid("Policy", "is required; set Essential if users must not opt out, Unsubscribe to add a link, or neither in an empty policy")
+	case p.Unsubscribe && c.cfg.URL == "":
+		return invalid("Policy.Unsubscribe", "requires Config.URL, to which the links lead")
+	}
+	_, err := c.core.Rules(p)
+	for i, l := range p.Limits {
+		err = cmp.Or(err, checkServed(fmt.Sprintf("Limits[%d].Channel", i), l.Channel, c.channels))
+	}
+	for i, q := range p.QuietHours {
+		err = cmp.Or(err, checkServed(fmt.Sprintf("QuietHours[%d].Channel", i), q.Channel, c.channels))
+	}
+	return within("Policy.", err)
+}
+
+// checkFiles requires each template to have a file for each channel.
+func (c *Client) checkFiles(category string, names []string, channels []notifyq.Channel) error {
+	switch {
+	case c.cfg.Templates == nil && len(names) > 0:
+		return invalid("Templates", "requires Config.Templates")
+	case c.cfg.Templates == nil:
+		return nil
+	case len(names) == 0:
+		names = []string{category}
+	}
+	files := sample.Files(c.cfg.Templates)
+	for _, name := range names {
+		for _, channel := range channels {
+			own := sample.Stem(string(channel))
+			if !slices.ContainsFunc(files[name], func(stem string) bool { return covers(notifyq.Channel(stem), notifyq.Channel(own)) }) {
+				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s", name, own, channel))
+			}
+		}
+	}
+	return nil
+}
+
+// checkServed requires general to be empty, or to cover one of channels.
+func checkServed(field string, general notifyq.Channel, channels []notifyq.Channel) error {
+	if general == "" || len(covered(general, channels)) > 0 {
+		return nil
+	}
+	rule := fmt.Sprintf("names the channel %q, which is in neither Worker.Providers nor Remote", general)
+	if meant := closestChannel(general, channels); meant != "" {
+		rule += fmt.Sprintf("; did you mean %q?", meant)
+	}
+	return invalid(field, rule)
+}
+
+// covered returns the channels that general covers.
+func covered(general notifyq.Channel, channels []notifyq.Channel) []notifyq.Channel {
+	return slices.DeleteFunc(slices.Clone(channels), func(channel notifyq.Channel) bool { return !covers(general, channel) })
+}
+
+// within prefixes the field of a validation error.
+func within(prefix string, err error) error {
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && broken.Field != "pool" {
+		return invalid(prefix+broken.Field, broken.Rule)
+	}
+	return err
+}
+
+// Mount adds the routes to which Config.URL leads: /me/ for [Client.Handler], and /unsubscribe/ for jobs without a user. They have
+// their own credentials, so do not put mux behind authentication or CSRF protection.
+func (a *App) Mount(mux *http.ServeMux) {
+	mux.Handle("/me/", a.Users.Handler())
+	mux.Handle("/unsubscribe/", unsubscribe.Handler(a.Queue, unsubscribe.Options{Logger: a.Users.core.Log, Templates: a.Users.cfg.Templates}))
+}
+
+// WorkerConfig returns a copy of the complete configuration, for notifyqtest.RunDue or for a worker that you run yourself.
+func (a *App) WorkerConfig() notifyq.WorkerConfig {
+	cfg := a.worker
+	cfg.Providers = maps.Clone(cfg.Providers)
+	return cfg
+}
+
+// Run runs [Client.Run], the observers, and a worker if the process has providers. It returns when ctx is done and they have
+// stopped, with the result of [notifyq.Worker.Run].
+func (a *App) Run(ctx context.Context, observers ...Observer) error {
+	cfg := a.WorkerConfig()
+	var worker *notifyq.Worker
+	if a.works() {
+		for _, o := range observers {
+			for channel, p := range cfg.Providers {
+				cfg.Providers[channel] = instrumented(o, channel, p)
+			}
+		}
+		var err error
+		if worker, err = notifyq.NewWorker(a.Users.pool, cfg); err != nil {
+			return err
+		}
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for _, o := range observers {
+		if worker != nil {
+			defer o.AddWorker(worker.Stats)()
+		}
+		group.Go(func() error { o.Run(ctx); return nil })
+	}
+	if worker != nil {
+		group.Go(func() error { return worker.Run(ctx) })
+	}
+	group.Go(func() error { return a.Users.Run(ctx) })
+	return group.Wait()
+}
+
+func instrumented(o Observer, channel notifyq.Channel, p notifyq.ProviderConfig) notifyq.ProviderConfig {
+	if p.Route == nil {
+		p.Provider = o.InstrumentProvider(channel, p.Provider)
+		return p
+	}
+	p.Route = new(*p.Route)
+	for _, list := range []*[]notifyq.ProviderConfig{&p.Route.Failover, &p.Route.Accounts} {
+		*list = slices.Clone(*list)
+		for i, member := range *list {
+			(*list)[i] = instrumented(o, channel, member)
+		}
+	}
+	return p
+}

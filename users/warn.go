@@ -1,0 +1,129 @@
+package users
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/suggest"
+)
+
+const (
+	logWarningsEvery  = time.Hour
+	maxLoggedWarnings = 100 // in that time
+	// maxChannelWarnings limits the warnings of one call.
+	maxChannelWarnings = 3
+)
+
+// loggedWarnings keeps a mistake in a frequent call from flooding the log.
+type loggedWarnings struct {
+	mu    sync.Mutex
+	texts []string
+	since time.Time
+}
+
+func (l *loggedWarnings) admit(text string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.since) > logWarningsEvery {
+		l.texts, l.since = nil, time.Now()
+	}
+	if len(l.texts) == maxLoggedWarnings || slices.Contains(l.texts, text) {
+		return false
+	}
+	l.texts = append(l.texts, text)
+	return true
+}
+
+// warn logs a probable mistake, and passes it to notifyq.Client.WithWarnings.
+func (c *Client) warn(ctx context.Context, action, text string) {
+	c.core.Collect(ctx, text)
+	if c.logged.admit(text) {
+		c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
+	}
+}
+
+// warnOfURL is no refusal, because the handler can be mounted below any prefix.
+func (c *Client) warnOfURL(ctx context.Context, action string) {
+	for _, path := range []string{"/me", "/me/page"} {
+		if strings.HasSuffix(c.cfg.URL, path) {
+			c.warn(ctx, action, fmt.Sprintf("Config.URL or PUBLIC_URL ends in %s, but links add %s to it, so they probably lead nowhere. Remove %[1]s.", path, pagePath))
+		}
+	}
+}
+
+var standardChannels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush, Inbox}
+
+// warnOfChannels names the channels in a field that no worker serves. Standard names cost no query, and Health reports their jobs.
+func (c *Client) warnOfChannels(ctx context.Context, action, field string, channels ...notifyq.Channel) {
+	known := slices.Concat(standardChannels, c.channels)
+	isKnown := func(channel notifyq.Channel) bool { return channel == "" || len(covered(channel, known)) > 0 }
+	slices.Sort(channels)
+	if channels = slices.DeleteFunc(slices.Compact(channels), isKnown); len(channels) == 0 {
+		return
+	}
+	if !c.joined() { // a second connection could wait for the caller's
+		for _, name := range c.core.ServedChannels(ctx) {
+			known = append(known, notifyq.Channel(name))
+		}
+	}
+	channels = slices.DeleteFunc(channels, isKnown)
+	for _, channel := range channels[:min(len(channels), maxChannelWarnings)] {
+		base, rest, _ := strings.Cut(string(channel), ".")
+		upper := notifyq.Channel(strings.ToUpper(base))
+		switch {
+		case len(known) > len(standardChannels):
+			c.warn(ctx, action, fmt.Sprintf("No worker serves the channel %q in %s.", channel, field)+didYouMean(channel, known))
+		case string(upper) != base && slices.Contains(standardChannels, upper): // without workers, any other name may be right
+			c.warn(ctx, action, fmt.Sprintf("The channel %q in %s has the wrong case. Did you mean %q?", channel, field,
+				strings.TrimSuffix(string(upper)+"."+rest, ".")))
+		}
+	}
+}
+
+func (c *Client) warnOfAddresses(ctx context.Context, users []User) {
+	var channels []notifyq.Channel
+	for i := range users {
+		channels = slices.AppendSeq(channels, maps.Keys(users[i].Addresses))
+	}
+	c.warnOfChannels(ctx, "put users", "Addresses", channels...)
+}
+
+// warnOfExtra names the entries of Notice.Extra that no job or inbox item of the category can use.
+func (c *Client) warnOfExtra(ctx context.Context, n *Notice, cat *Category) {
+	if len(n.Extra) == 0 || len(cat.Via) == 0 {
+		return
+	}
+	used := cat.channelNames()
+	for _, key := range slices.Sorted(maps.Keys(n.Extra)) {
+		if cat.via(key) == nil && len(covered(key, used)) == 0 {
+			c.warn(ctx, "notify", fmt.Sprintf("Extra[%s] is ignored, because the category %q has no such channel.", key, n.Category)+didYouMean(key, used))
+		} else if !slices.Contains(used, key) {
+			c.warnOfChannels(ctx, "notify", "Extra", key) // a misspelled subchannel
+		}
+	}
+}
+
+func didYouMean(channel notifyq.Channel, known []notifyq.Channel) string {
+	if meant := closestChannel(channel, known); meant != "" {
+		return fmt.Sprintf(" Did you mean %q?", meant)
+	}
+	return ""
+}
+
+// closestChannel returns the known or standard name that channel is probably a misspelling of, or "".
+func closestChannel(channel notifyq.Channel, known []notifyq.Channel) string {
+	var names []string
+	for _, name := range slices.Concat(known, standardChannels) {
+		names = append(names, string(name))
+	}
+	if meant := suggest.Closest(string(channel), names); meant != string(channel) {
+		return meant
+	}
+	return ""
+}
