@@ -150,6 +150,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	})
 	if err == nil {
 		c.warnOfChannels(ctx, "set category", "Via", cat.channelNames()...)
+		c.warnOfURL(ctx, "set category")
 	}
 	return err
 }

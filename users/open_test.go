@@ -271,9 +271,11 @@ func TestMisspelledNamesGetAWarning(t *testing.T) {
 	var logs bytes.Buffer
 	queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.NewJSONHandler(&logs, nil))})
 	require.NoError(t, err)
-	plain, err := users.New(a.pool, queue, users.Config{URL: "https://example.com/me/"})
+	misplaced, err := users.New(a.pool, queue, users.Config{URL: "https://example.com/me/"})
 	require.NoError(t, err)
 	require.Contains(t, logs.String(), "ends in /me")
+	plain, err := users.New(a.pool, queue, users.Config{URL: "https://example.com/home"})
+	require.NoError(t, err)
 	opened := openApp(t, a.db).Users
 
 	type call = func(context.Context) error
@@ -314,11 +316,14 @@ func TestMisspelledNamesGetAWarning(t *testing.T) {
 		`Extra\[email\] is ignored.*Did you mean "EMAIL"`: extra("email"),
 		`Extra\[SMS\] is ignored.*channel.$`:              extra(sms),
 		`"PUSH.iOS" in Extra.*Did you mean "PUSH.ios"`:    extra("PUSH.iOS"),
+		`ends in /me`: func(ctx context.Context) error {
+			return misplaced.SetCategory(ctx, "other", users.Category{Via: []users.Via{{Channel: email}}})
+		},
 	} {
 		for range 2 {
 			require.Regexp(t, want, warningOf(do))
 		}
 	}
-	require.Equal(t, 4, strings.Count(logs.String(), "operation.warning"), "each mistake of the plain client is logged once")
+	require.Equal(t, 4, strings.Count(logs.String(), "operation.warning"), "each mistake is logged once")
 	require.Contains(t, warningOf(device(plain.In(a.begin()), "push")), `Did you mean "PUSH"`)
 }
