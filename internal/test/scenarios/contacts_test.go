@@ -99,7 +99,7 @@ func (l *ledger) unreachable(j *job) bool {
 }
 
 func (l *ledger) allRead(j *job) bool {
-	return !slices.ContainsFunc(j.requests, func(r *request) bool { return !l.everRead(r) })
+	return !slices.ContainsFunc(j.requests, func(r *request) bool { return !l.everRead(r) && !l.everRetracted(r) })
 }
 
 func callsHaveTheirUsersZone(l *ledger, fail failFunc) {

@@ -45,10 +45,12 @@ var situations = map[string]func(*job) bool{
 	"a notice is replaced":               func(j *job) bool { return j.has("user") && j.Reason == notifyq.ReasonReplaced },
 	"a read item cancels a job":          func(j *job) bool { return j.Reason == "read" },
 	"a digest omits a read item":         func(j *job) bool { return j.called(func(c *call) bool { return len(c.messages) < len(j.requests) }) },
+	"a notice is retracted":              func(j *job) bool { return j.Reason == notifyq.ReasonRetracted },
 	"a message is shortened":             func(j *job) bool { return j.called((*call).shortened) },
 	"a template has no user":             func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
 
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,
+	"a scheduled item appears": nil, "a digest omits a retracted item": nil, "a retracted notice is repeated": nil,
 	"an opt-in meets a block": nil, "a tenant with users is purged": nil, "a job has a new time zone": nil,
 	"a whole channel is turned off": nil,
 }

@@ -18,8 +18,10 @@ import (
 //	notified  a user has had a notice
 //	version   a notice has replaced its group
 //	item      the state of an inbox item
+//	scheduled an inbox item is not due yet
+//	retracted a notice was taken back
 //	erasing   a user's erasure must be repeated
-var facts = []string{"category", "user", "token", "had", "prefer", "kept", "muted", "left", "remains", "notified", "version", "item", "erasing"}
+var facts = []string{"category", "user", "token", "had", "prefer", "kept", "muted", "left", "remains", "notified", "version", "item", "scheduled", "retracted", "erasing"}
 
 type user struct{ tenant, id string }
 

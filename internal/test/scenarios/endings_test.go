@@ -31,6 +31,7 @@ var causes = map[string]func(*ledger, *job) bool{
 	notifyq.ReasonCancelRequested: (*ledger).withdrawn,
 	op.Reason:                     (*ledger).withdrawn,
 	notifyq.ReasonUnreachable:     (*ledger).unreachable,
+	notifyq.ReasonRetracted:       (*ledger).allRetracted,
 	"read":                        (*ledger).allRead,
 	"skipped":                     func(_ *ledger, j *job) bool { return j.requests[0].text("prepare") == "skip" },
 }

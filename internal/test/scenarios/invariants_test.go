@@ -41,6 +41,7 @@ var invariants = []struct {
 	{"move", onlyUnsentJobsMove},
 	{"preference", preferencesHold},
 	{"read", readItemsAreNotSent},
+	{"retraction", retractedNoticesAreNotSent},
 	{"template", templatesAreRendered},
 	{"usage", usageCountsSentJobs},
 	{"deliverability", deliverabilityCountsReportedJobs},
@@ -273,7 +274,7 @@ func digestsCarryTheirItems(l *ledger, fail failFunc) {
 		// A worker with templates combines plain mails, and one without sends the default summary.
 		dependsOnWorker := l.setup.has("bare-worker") && c.job.isDigest() && c.Channel == notifyq.ChannelEmail &&
 			!c.job.has("user") && !c.job.has("template")
-		if !bytes.Equal(c.Payload, c.job.calls[0].Payload) && !dependsOnWorker {
+		if !bytes.Equal(c.Payload, c.job.calls[0].Payload) && !dependsOnWorker && !slices.ContainsFunc(c.job.requests, l.everRetracted) {
 			fail("%v has another payload than the first call", c)
 		}
 		if len(c.messages) != len(filter(c.job.requests, c.carries)) {
@@ -287,7 +288,7 @@ func digestsCarryTheirItems(l *ledger, fail failFunc) {
 			if c.job.primary != nil {
 				channel = r.text("fallback")
 			}
-			if !c.carries(r) && !l.everRead(r) {
+			if !c.carries(r) && !l.everRead(r) && !l.everRetracted(r) {
 				fail("%v lacks %s", c, r.key)
 			}
 			if c.Channel != notifyq.Channel(channel) || !r.has("user") && c.Recipient != address(r.text("to"), channel) ||

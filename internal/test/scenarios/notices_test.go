@@ -66,8 +66,11 @@ func (r *runner) notice(s step, category step) users.Notice {
 	for _, channel := range channels {
 		n.Extra[notifyq.Channel(channel)] = message{Answers: s.text("answers")}.encode()
 	}
+	if s.has("ahead") {
+		n.SendAt = time.Now().Add(s.duration("ahead"))
+	}
 	if s.has("expires") {
-		n.ExpiresAt = time.Now().Add(category.duration("delay") + s.duration("expires"))
+		n.ExpiresAt = time.Now().Add(s.duration("ahead") + category.duration("delay") + s.duration("expires"))
 	}
 	r.notices[key] = n
 	return n
@@ -103,6 +106,12 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 	if !slices.Equal(result.Replayed, replayed) {
 		return fmt.Errorf("it replayed %v, want %v", result.Replayed, replayed)
 	}
+	if retracted := now.retracted(s); result.Retracted != retracted || retracted && len(result.Jobs) > 0 {
+		return fmt.Errorf("it returned %+v, but retracted is %t", result, retracted)
+	} else if retracted {
+		r.reach("a retracted notice is repeated")
+		return nil
+	}
 	outdated := n.Replace && r.replace(ctx, s)
 	if outdated && len(result.Jobs) > 0 {
 		return errors.New("it created jobs although it was replaced")
@@ -110,8 +119,10 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 	added, err := r.addRequests(ctx, action{s, begin}, result.Jobs, backlog)
 	for _, u := range fresh {
 		own := filter(added, func(req *request) bool { return userOf(req.step) == u })
-		item := category.has("inbox") && !n.Sensitive && !now.forbidsChannel(u, n.Category, "INBOX")
-		if item {
+		item := category.has("inbox") && !n.Sensitive && (s.has("ahead") && !outdated || !s.has("ahead") && !now.forbidsChannel(u, n.Category, "INBOX"))
+		if item && s.has("ahead") {
+			r.note(ctx, "scheduled %v key=%s category=%s group=%s due=%d", u, n.Key, n.Category, n.Group, r.mark().at.Add(time.Until(n.SendAt)).UnixMilli())
+		} else if item {
 			r.note(ctx, "item %v key=%s", u, n.Key)
 		}
 		if item || own != nil { // otherwise a repeat may still reach the user
@@ -134,6 +145,7 @@ func (r *runner) replace(ctx context.Context, s step) (outdated bool) {
 		return i < len(versions)-1
 	}
 	r.note(ctx, "version tenant=%s group=%s key=%s", s.text("tenant"), s.text("group"), s.text("key"))
+	r.dropScheduled(s, false)
 	r.withdraw(r.inGroup(s))
 	r.withdrawals[len(r.withdrawals)-1].step = s
 	return false
@@ -170,14 +182,18 @@ func (r *runner) addRequests(ctx context.Context, notice action, ids []uuid.UUID
 			}
 			text += fmt.Sprintf(" fallback=%s fallback-to=%s after=%s", fallback.Channel, personAt(fallback.Recipient), category.text("after"))
 		}
+		delay := notice.duration("ahead")
 		if string(j.Channel) != category.text("also") {
-			text += " delay=" + category.text("delay")
+			delay += category.duration("delay")
 			if category.has("unless-read") && category.has("inbox") {
 				text += " unless-read"
 			}
 			if !notice.has("sensitive") {
 				text += " digest=" + category.text("digest")
 			}
+		}
+		if delay > 0 {
+			text += " delay=" + delay.String()
 		}
 		req := &request{
 			action: action{newStep("%s", text), notice.begin}, key: fmt.Sprintf("%s.%s.%d", notice.text("key"), j.User, len(r.requests)),
@@ -224,9 +240,9 @@ func (r *runner) addFurtherFallbacks(ctx context.Context, req *request) error {
 func checkFanOut(s settings, notice step, u user, added []*request) error {
 	category := s.category(notice.text("category"))
 	for _, first := range filter([]string{category.text("channel"), category.text("also")}, func(c string) bool { return c != "" }) {
-		channel, fallback, waits := first, "", false
+		channel, fallback, waits := first, "", notice.has("ahead")
 		if first == category.text("channel") {
-			fallback, waits = category.text("fallback"), (category.has("delay") || category.has("digest")) && !category.has("opt-in")
+			fallback, waits = category.text("fallback"), (waits || category.has("delay") || category.has("digest")) && !category.has("opt-in")
 		}
 		var got []string
 		var pairs []*request

@@ -153,14 +153,17 @@ func (r *runner) count(ctx context.Context, from string, args ...any) (n int, er
 
 // advance lets time pass while no worker runs.
 func (r *runner) advance(ctx context.Context, s step) error {
-	d := s.duration("by").Truncate(time.Microsecond)
 	if err := r.finishRun(ctx); err != nil {
 		return err
 	}
+	d := r.pastDueItems(s.duration("by").Truncate(time.Microsecond))
 	r.mu.Lock()
 	r.advanced += d
 	r.mu.Unlock()
-	return r.store.Advance(ctx, r.db.Pool, d)
+	if err := r.store.Advance(ctx, r.db.Pool, d); err != nil {
+		return err
+	}
+	return r.showDueItems(ctx)
 }
 
 // fleet is the workers of one run.

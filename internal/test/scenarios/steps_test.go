@@ -45,7 +45,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"device": (*runner).addDevice, "remove-device": (*runner).removeDevice, "expire-device": (*runner).expireDevice,
 	"notify": (*runner).notify, "replay": (*runner).notify,
 	"prefer": (*runner).prefer, "mute": (*runner).mute, "unsubscribe": (*runner).unsubscribe,
-	"mark": (*runner).markItem,
+	"mark": (*runner).markItem, "retract": (*runner).retract,
 
 	"pause-channel": (*runner).pauseChannel, "resume-channel": (*runner).pauseChannel,
 	"pause-group": (*runner).pauseGroup, "resume-group": (*runner).pauseGroup,
@@ -239,11 +239,13 @@ func (r *runner) cancelByKey(ctx context.Context, s step) error {
 func (r *runner) cancelGroup(ctx context.Context, s step) error {
 	_, err := r.client(s).Group(s.text("group")).Cancel(ctx, op)
 	r.withdraw(r.inGroup(s))
+	r.dropScheduled(s, false)
 	return cmp.Or(err, r.set(ctx, step{"resume-group", s.args}))
 }
 
 func (r *runner) cancelGroupInAllTenants(ctx context.Context, s step) error {
 	_, err := r.app.Group(s.text("group")).InAllTenants().Cancel(ctx, op)
+	r.dropScheduled(s, true)
 	var jobs []uuid.UUID
 	for _, req := range r.requests {
 		if req.text("group") == s.text("group") && req.id != uuid.Nil {

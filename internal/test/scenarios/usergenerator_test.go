@@ -50,6 +50,23 @@ var userSteps = []feature{
 		g.notify(userOf(n), n.text("category"), "group="+cmp.Or(n.text("group"), groups[0])+" replace")
 		return g.maybe("replay key=" + g.sent[len(g.sent)-1].text("key"))
 	},
+	func(g *generator) string {
+		key := "key=" + g.notice(g.pick("group", "fallback", "ahead")).text("key")
+		return "retract " + key + g.pick("", " whole-group") + "\n" + g.maybe("replay "+key)
+	},
+	func(g *generator) string { // two items for one digest, which may be built and fail before the retraction
+		n := g.notice("digest")
+		for range 2 {
+			g.notify(userOf(n), n.text("category"), "answers=throttled")
+		}
+		return g.pick("", "advance by=70m\nrun\n", "advance by=70m\nrun\n") + "retract key=" + g.sent[len(g.sent)-1].text("key")
+	},
+	func(g *generator) string {
+		n := g.notice("inbox")
+		g.notify(userOf(n), n.text("category"), "ahead="+g.pick("10m", "50m"))
+		off := fmt.Sprintf("prefer %v category=%s channel=INBOX", userOf(n), n.text("category"))
+		return g.pick("", "", off) + "\n" + g.maybe("advance by=20m")
+	},
 	func(g *generator) string { return g.prefer(g.notice("fallback"), "") },
 	func(g *generator) string {
 		n := g.notice("delay")
