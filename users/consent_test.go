@@ -267,7 +267,7 @@ func TestAnUnchangedPutLocksNothing(t *testing.T) {
 	a := newApp(t, users.Via{Channel: email})
 	ann, bob := person("ann", "Ann <ann@example.com>"), person("bob", "bob@example.com", "+1 415 555 0100")
 	ann.Preferences = []users.Preference{{Category: "news", Channel: email, Enabled: true}}
-	a.put(ann, bob)
+	a.put(ann, bob, person("own0"), person("own1"))
 	a.addDevice("bob", "token")
 	for i, level := range []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable} {
 		var txs [2]pgx.Tx
@@ -283,9 +283,7 @@ func TestAnUnchangedPutLocksNothing(t *testing.T) {
 			var wrote bool
 			require.NoError(t, tx.QueryRow(t.Context(), "select pg_current_xact_id_if_assigned() is not null").Scan(&wrote))
 			require.False(t, wrote, level)
-			if level != pgx.Serializable {
-				require.NoError(t, a.In(tx).Put(t.Context(), ann, bob, person(fmt.Sprint("new", i, j))), level)
-			}
+			require.NoError(t, a.In(tx).Put(t.Context(), ann, bob, users.User{ID: fmt.Sprint("own", j), Name: string(level)}), level)
 		}
 		for j, tx := range txs {
 			_, err := a.In(tx).Notify(t.Context(), news(fmt.Sprint(i, j), "ann", "bob"))
