@@ -14,6 +14,8 @@ import (
 // The snippets of docs/guides/preferences.md.
 func _(ctx context.Context, client *notifyq.Client, people *users.Client, mux *http.ServeMux) ([]users.Preference, string, error) {
 	list, err := people.SetPreferences(ctx, "u42", users.Preference{Category: "mention", Channel: notifyq.ChannelEmail, Enabled: false})
+	_, _ = list, err
+	list, err = people.SetPreferences(ctx, "u42", users.Preference{Category: users.AllCategories, Channel: notifyq.ChannelSMS})
 
 	mux.Handle("/me/", people.Handler())
 	link, err := people.PreferencesURL(ctx, "u42")
