@@ -187,6 +187,33 @@ func TestAnAppSendsWorkingLinksAndIsMeasured(t *testing.T) {
 	require.Equal(t, 2, testutil.CollectAndCount(collector, "notifyq_provider_call_duration_seconds"), "one for each channel")
 }
 
+func TestOpenKeepsTheApplicationsHooks(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	var validated, resolved string
+	s := newSetup(t, db)
+	s.Client.Validate = func(n notifyq.Notification) error {
+		validated = string(n.Payload)
+		return nil
+	}
+	s.Worker.Resolve = func(_ context.Context, targets []*notifyq.Target) error {
+		resolved = targets[0].Unreachable
+		return nil
+	}
+	opened, err := users.Open(t.Context(), db.Pool, s)
+	require.NoError(t, err)
+	a := &app{
+		Client: opened.Users, t: t, db: db, pool: db.Pool, worker: opened.WorkerConfig(),
+		provider: s.Worker.Providers[email].Provider.(*notifyqtest.Provider),
+	}
+	a.put(person("ann", "ann@example.com"))
+	a.notify(news("a", "ann"))
+	require.Contains(t, validated, `"subject":"News"`)
+	a.prefer("ann", email, false)
+	require.Empty(t, a.run(0))
+	require.Equal(t, notifyq.UnreachablePreference, resolved)
+}
+
 func mustMember(t *testing.T, object []byte, name string) json.RawMessage {
 	t.Helper()
 	var members map[string]json.RawMessage

@@ -17,10 +17,10 @@ func _(ctx context.Context, client *notifyq.Client, people *users.Client, mux *h
 	_, _ = list, err
 	list, err = people.SetPreferences(ctx, "u42", users.Preference{Category: users.AllCategories, Channel: notifyq.ChannelSMS})
 
-	mux.Handle("/me/", people.Handler())
+	app.Mount(mux) // serves /me/
 	link, err := people.PreferencesURL(ctx, "u42")
 
-	err = client.Policies().Set(ctx, "mention", notifyq.Policy{Unsubscribe: true}, notifyq.Operation{})
+	setup.Categories["mention"] = users.Declaration{Via: via, Policy: &notifyq.Policy{Unsubscribe: true}}
 	return list, link, err
 }
 
@@ -34,7 +34,7 @@ func _(ctx context.Context, people *users.Client, mux *http.ServeMux) (int, stri
 	page, err := people.Inbox(ctx, "u42", users.InboxParams{Limit: 10})
 	changed, err := people.Mark(ctx, "u42", users.Read, users.Selection{UpTo: page.UpTo})
 
-	mux.Handle("/me/", people.Handler())
+	app.Mount(mux) // serves /me/
 	token, err := people.Token(ctx, "u42", time.Hour)
 
 	page, err = people.Inbox(ctx, "u42", users.InboxParams{Category: "mention"})

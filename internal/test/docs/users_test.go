@@ -98,3 +98,10 @@ func _(ctx context.Context, people *users.Client) (notifyq.Erased, error) {
 	erased, err := people.Erase(ctx, "u42", notifyq.Operation{Actor: "privacy", Reason: "account deleted"})
 	return erased, err
 }
+
+// Variables of the snippets about users.
+var (
+	app   *users.App
+	setup users.Setup
+	via   []users.Via
+)
