@@ -58,11 +58,11 @@ type ClientConfig struct {
 	// Payloads holds an optional payload validator for each channel, such as ses.Check or twilio.Check. If validation
 	// fails, Schedule stores nothing and returns an *InvalidError; other error types are converted to one for the
 	// Payload field. Repeating an already stored request still returns its job. Without a validator, a job with an
-	// invalid payload fails at delivery time.
+	// invalid payload fails at delivery time. A subchannel without an entry, such as PUSH.ios, uses that of PUSH. An entry may be nil.
 	Payloads map[Channel]func(payload json.RawMessage) error
 	// Recipients holds an optional function for each channel that validates a normalized recipient and returns it in
 	// the form that the provider requires, such as recipients.Email or recipients.E164. The result is stored and
-	// delivered. Errors are handled as for Payloads.
+	// delivered. Errors are handled as for Payloads. Each subchannel needs its own entry, as it needs its own provider.
 	Recipients map[Channel]func(recipient string) (string, error)
 	// Validate, if set, checks rules that involve several fields. It runs after Recipients and Payloads, with defaults
 	// applied. Errors are handled as for Payloads.
@@ -124,6 +124,8 @@ type Client struct {
 
 	registrations *atomic.Int32                                                          // running calls of Register
 	missingFiles  *atomic.Pointer[func(context.Context) ([]diagnose.MissingFile, error)] // set by package users
+
+	unusedConversions *sync.Map // the keys of cfg.Recipients that a warning has named
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
@@ -177,6 +179,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
 	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]diagnose.MissingFile, error)])
+	c.unusedConversions = new(sync.Map)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{

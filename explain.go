@@ -278,7 +278,7 @@ func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.
 	if tenant != store.DefaultLimits {
 		t = c.target(tenant, "")
 	}
-	t.Stored = store.HasLimits
+	t.Stored, t.Covering = store.HasLimits, true
 	for channel := range quotas {
 		t.Channels = append(t.Channels, string(channel))
 	}

@@ -44,7 +44,7 @@ type Health struct {
 	// "events", "channels", "leases" or "deliveries".
 	Unchecked []string
 	// Channels is empty if Unchecked contains "channels". A tenant gets the channels on which it has pending jobs, with
-	// only Channel, PausedAt, Due, Lag and ReadyLag set.
+	// only Channel, PausedAt, PausedWith, Due, Lag and ReadyLag set.
 	Channels []ChannelState
 }
 
@@ -319,6 +319,8 @@ type ChannelState struct {
 	PausedAt  time.Time
 	PausedBy  string
 	PausedFor string
+	// PausedWith is set if that pause belongs to a more general channel, such as PUSH for PUSH.ios. Resume that channel to end it.
+	PausedWith Channel
 	// DoubtedAt is when a circuit opened, if no call on the channel has succeeded since, and ProbeAt is the time of the
 	// next probe. Otherwise both are zero. [Client.Holds] lists all open circuits.
 	DoubtedAt, ProbeAt time.Time
@@ -366,7 +368,7 @@ func channelStates(channels []diagnose.Channel) []ChannelState {
 		states[i] = ChannelState{
 			Channel: Channel(c.Name), PausedAt: utc(c.PausedAt), PausedBy: c.PausedBy.Actor, PausedFor: c.PausedBy.Reason,
 			DoubtedAt: utc(c.CircuitOpenedAt), ProbeAt: utc(c.ProbeAt), Workers: c.Workers, Due: c.Due, Lag: c.Lag, ReadyLag: c.ReadyLag,
-			Limited: c.Limited, Reports: ReportRates(c.Reports),
+			Limited: c.Limited, Reports: ReportRates(c.Reports), PausedWith: Channel(c.PausedWith),
 		}
 	}
 	return states

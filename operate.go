@@ -325,14 +325,17 @@ func (c *Client) SendNow(ctx context.Context, id uuid.UUID, op Operation) (job J
 	})
 }
 
-// PauseChannel stops workers from claiming jobs on a channel until [Client.ResumeChannel] is called. Jobs that are
-// already claimed are still delivered. Pausing affects all tenants, so a tenant-scoped client gets [ErrInvalid].
+// PauseChannel stops workers from claiming jobs on a channel until [Client.ResumeChannel] is called. A pause of PUSH
+// also covers its subchannels, such as PUSH.ios. Jobs that are already claimed are still delivered. Pausing affects all
+// tenants, so a tenant-scoped client gets [ErrInvalid].
 func (c *Client) PauseChannel(ctx context.Context, channel Channel, op Operation) error {
 	return c.setPaused(ctx, channel, true, op)
 }
 
 // ResumeChannel resumes a paused channel. It has no effect if the channel is not paused. Jobs from a rate-limited
 // redrive that became due during the pause are staggered again.
+//
+// It ends only the channel's own pause. PUSH.ios stays paused while PUSH is, and the call then reports a warning.
 func (c *Client) ResumeChannel(ctx context.Context, channel Channel, op Operation) error {
 	return c.setPaused(ctx, channel, false, op)
 }
@@ -344,16 +347,17 @@ func (c *Client) setPaused(ctx context.Context, channel Channel, paused bool, op
 			return none{}, c.store.SetPaused(ctx, q, string(channel), paused, store.By(op))
 		},
 	}
-	event := "channel.paused"
+	event, t := "channel.paused", c.target("", channel)
+	t.Covering = true
 	if !paused {
-		event, a.wakes = "channel.resumed", c.wakers
+		event, a.wakes, t.Resumed = "channel.resumed", c.wakers, string(channel)
 		if cmp.Or(a.check, checkOperation(op)) == nil { // an invalid call must change nothing
 			c.restagger(ctx, channel)
 		}
 	}
 	a.done = func(none) {
 		c.log.Info(event, "channel", channel, "actor", op.Actor)
-		c.warn(ctx, "pause or resume", c.target("", channel))
+		c.warn(ctx, "pause or resume", t)
 	}
 	_, err := perform(ctx, c, ownTx, a)
 	return err

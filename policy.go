@@ -219,6 +219,7 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 // warn checks the names in a policy and its key.
 func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
 	t := ps.c.target("", "")
+	t.Covering = true
 	t.Policy, t.Stored = key, store.HasPolicies
 	for _, l := range p.Limits {
 		t.Channels = append(t.Channels, string(l.Channel))

@@ -343,7 +343,8 @@ func (e *skipError) Error() string { return "skipped: " + e.reason }
 // UnsubscribeURL and Unreachable. A target that it leaves unchanged is sent as it was scheduled. An
 // unknown TimeZone is logged and ignored. After any other invalid value, the job waits.
 //
-// A digest is a target in place of its items. An item is one only if its category has quiet hours, and only its TimeZone is used.
+// A digest is a target in place of its items. An item is one if its category has quiet hours, for its TimeZone. If a user's
+// items have several addresses, one item of each address is a target, and all items there move to its Recipient.
 // Before a fallback starts, its primary is a target once more, and only its Unreachable is used.
 type Target struct {
 	ID             uuid.UUID

@@ -22,7 +22,7 @@ type RateLimit struct {
 	Max int
 	// Window is at least 1 s and at most 31 days.
 	Window time.Duration
-	// Channel limits one channel; empty counts all channels together.
+	// Channel limits one channel together with its subchannels, such as PUSH with PUSH.ios. Empty counts all channels together.
 	Channel Channel
 	// Reserve keeps that many of the Max deliveries for PriorityHigh jobs: any other job waits while the window has Max
 	// minus Reserve deliveries of any priority. It must be less than Max.

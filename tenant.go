@@ -19,7 +19,8 @@ import (
 type TenantLimits struct {
 	// RatePerSecond limits sending across all channels and workers. It must be between 0.001 and 1,000,000.
 	RatePerSecond float64
-	// Quotas limits sending on up to 100 channels.
+	// Quotas limits sending on up to 100 channels. A quota for PUSH is shared with its subchannels, such as PUSH.ios, and
+	// applies in addition to their own quotas.
 	Quotas map[Channel]Quota
 	// Backlog limits the number of pending and processing jobs, and can be up to 10,000,000. At the limit, scheduling returns
 	// [ErrBacklogFull]. Concurrent transactions do not see each other's jobs, so together they can exceed it.

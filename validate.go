@@ -284,6 +284,7 @@ func (c *Client) NormalizeRecipient(channel Channel, recipient string) (string, 
 func (c *Client) convertRecipient(channel Channel, recipient string) (string, error) {
 	convert := c.cfg.Recipients[channel]
 	if convert == nil {
+		c.warnOfUnusedConversion(channel)
 		return recipient, nil
 	}
 	converted, err := convert(recipient)
@@ -296,6 +297,29 @@ func (c *Client) convertRecipient(channel Channel, recipient string) (string, er
 	return converted, nil
 }
 
+// nearestEntry returns the most specific channel that covers channel and is a key of m, or "".
+func nearestEntry[V any](m map[Channel]V, channel Channel) (nearest Channel) {
+	for name := range store.Covering(string(channel)) {
+		if _, ok := m[Channel(name)]; ok {
+			nearest = Channel(name)
+		}
+	}
+	return nearest
+}
+
+// warnOfUnusedConversion warns once for each entry of Recipients that misses a subchannel. Applying the entry would be wrong:
+// each provider has its own kind of address, and stored suppressions have the unconverted form.
+func (c *Client) warnOfUnusedConversion(channel Channel) {
+	general := nearestEntry(c.cfg.Recipients, channel)
+	if c.cfg.Recipients[general] == nil {
+		return
+	}
+	if _, warned := c.unusedConversions.LoadOrStore(general, true); !warned {
+		c.log.Warn("operation.warning", "action", "check recipient", "warning", fmt.Sprintf(
+			"ClientConfig.Recipients[%q] does not apply to %q. Give that channel its own entry, which may be nil.", general, channel))
+	}
+}
+
 // checkRecipient validates the text and length of a recipient or recipient key.
 func checkRecipient(field string, channel Channel, recipient string) error {
 	return checkName(field, recipient, address.MaxBytes(string(channel), recipient))
@@ -303,7 +327,7 @@ func checkRecipient(field string, channel Channel, recipient string) error {
 
 // validate runs the configured validators.
 func (c *Client) validate(n Notification) error {
-	if check := c.cfg.Payloads[n.Channel]; check != nil {
+	if check := c.cfg.Payloads[nearestEntry(c.cfg.Payloads, n.Channel)]; check != nil {
 		if err := check(n.Payload); err != nil {
 			// A validator that does not know templates would blame a member that rendering adds.
 			if content.IsTemplate(n.Payload) && !strings.Contains(err.Error(), "template") {

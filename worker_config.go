@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/wire/baseurl"
 )
@@ -401,7 +402,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 		return registration.Key{Name: name, Field: field, Channel: string(channel)}
 	}
 	variable := "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(string(channel)))
-	limits := slices.DeleteFunc(slices.Clone(cfg.RateLimits), func(l RateLimit) bool { return l.Channel != "" && l.Channel != channel })
+	limits := slices.DeleteFunc(slices.Clone(cfg.RateLimits), func(l RateLimit) bool { return l.Channel != "" && !store.Covers(string(l.Channel), string(channel)) })
 	var route Route
 	if p.Route != nil {
 		route = *p.Route

@@ -3,11 +3,14 @@ package httpapi
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -15,14 +18,15 @@ func (a *apiHandler) pauseEndpoint() endpoint {
 	e := a.channelEndpoint(true)
 	e.op.OperationID, e.op.Path, e.op.Summary = "pause-channel", "/channels/{channel}/pause", "Pause a channel"
 	e.op.Description = "Stops workers from claiming the channel's jobs, for all tenants. Jobs that are already claimed are " +
-		"still processed."
+		"still processed. A pause of PUSH also covers its subchannels, such as PUSH.ios."
 	return e
 }
 
 func (a *apiHandler) resumeEndpoint() endpoint {
 	e := a.channelEndpoint(false)
 	e.op.OperationID, e.op.Path, e.op.Summary = "resume-channel", "/channels/{channel}/resume", "Resume a channel"
-	e.op.Description = "Lets workers claim the channel's jobs again. Resuming a channel that is not paused has no effect."
+	e.op.Description = "Lets workers claim the channel's jobs again. Resuming a channel that is not paused has no effect. " +
+		"PUSH.ios stays paused while PUSH is."
 	return e
 }
 
@@ -35,8 +39,8 @@ func (a *apiHandler) channelEndpoint(paused bool) endpoint {
 		successes:  []success{{status: http.StatusOK, doc: "The channel", body: api.Channel{}}},
 		problems:   []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			channel := a.channel(c.request.PathValue("channel"))
-			if !a.serves(channel) {
+			channel, known := a.ruleChannel(c.request.PathValue("channel"))
+			if !known {
 				return reply{}, notifyq.ErrNotFound
 			}
 			reason, err := decodeReason(c.body)
@@ -48,9 +52,30 @@ func (a *apiHandler) channelEndpoint(paused bool) endpoint {
 				change = c.client.PauseChannel
 			}
 			err = change(ctx, channel, c.operation(reason))
-			return reply{body: api.Channel{Channel: string(channel), Paused: paused}}, err
+			after := api.Channel{Channel: string(channel), Paused: paused}
+			if err == nil && !paused && strings.Contains(after.Channel, ".") { // a more general pause may remain
+				var states []notifyq.ChannelState
+				states, err = c.client.ChannelStates(ctx)
+				after.Paused = slices.ContainsFunc(states, func(s notifyq.ChannelState) bool {
+					return !s.PausedAt.IsZero() && store.Covers(string(s.Channel), after.Channel)
+				})
+			}
+			return reply{body: after}, err
 		},
 	}
+}
+
+// ruleChannel returns the channel that a pause or limit names. It is known if it covers one that notifications may name.
+func (a *apiHandler) ruleChannel(name string) (channel notifyq.Channel, known bool) {
+	var names []string
+	for _, served := range a.cfg.Channels {
+		names = slices.AppendSeq(names, store.Covering(string(served)))
+	}
+	if channel = a.channel(name); a.serves(channel) {
+		return channel, true
+	}
+	name = normalize(name, slices.Compact(slices.Sorted(slices.Values(names))))
+	return notifyq.Channel(name), slices.Contains(names, name)
 }
 
 func (a *apiHandler) channelStatesEndpoint() endpoint {
@@ -77,7 +102,7 @@ func newChannelStateBodies(states []notifyq.ChannelState) []api.ChannelState {
 		items[i] = api.ChannelState{
 			Channel: string(s.Channel), Paused: !s.PausedAt.IsZero(), PausedAt: api.At(s.PausedAt), PausedBy: api.Text(s.PausedBy), Reason: api.Text(s.PausedFor),
 			DoubtedAt: api.At(s.DoubtedAt), NextTryAt: api.At(s.ProbeAt), Workers: s.Workers, Due: s.Due,
-			WaitSeconds: s.Lag.Round(time.Millisecond).Seconds(), RateLimited: s.Limited,
+			WaitSeconds: s.Lag.Round(time.Millisecond).Seconds(), RateLimited: s.Limited, PausedWith: string(s.PausedWith),
 			ReadyWaitSeconds: s.ReadyLag.Round(time.Millisecond).Seconds(),
 		}
 	}

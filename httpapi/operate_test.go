@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
@@ -180,6 +181,17 @@ func TestOperationsOnUnknownIDs(t *testing.T) {
 	s.post(t, "/webhook-endpoints/none/enable", `{"perSecond":5}`).requireProblem(t, http.StatusNotFound, "not_found")
 	s.post(t, "/webhook-endpoints/"+strings.Repeat("n", 256)+"/enable", "").requireFault(t, "name")
 	s.post(t, "/webhook-endpoints/x/enable", `{"perSecond":-5}`).requireFault(t, "perSecond")
+}
+
+func TestRulesMayNameAChannelThatCoversServedOnes(t *testing.T) {
+	t.Parallel()
+	s := serve(t, func(c *standalone.Config) { c.Channels = []notifyq.Channel{"PUSH.ios", "PUSH.web"} })
+	require.Contains(t, s.post(t, "/channels/push/pause", "").body, `"channel":"PUSH","paused":true`)
+	resumed := s.post(t, "/channels/PUSH.ios/resume", "").body
+	require.Contains(t, resumed, `"paused":true`)
+	require.Contains(t, resumed, "stays paused until")
+	s.post(t, "/channels/PUS/pause", "").requireProblem(t, http.StatusNotFound, "not_found")
+	require.Contains(t, s.do(t, http.MethodPut, "/tenants/acme/limits", `{"quotas":{"PUSH":{"daily":5}},"reason":"plan"}`).body, `"PUSH":{"daily":5`)
 }
 
 func TestPausedChannelsAndReceivers(t *testing.T) {

@@ -174,8 +174,7 @@ func (r ruleDecoder) channel(name string) (channel notifyq.Channel, known bool) 
 	if slices.Contains(r.stored, notifyq.Channel(name)) {
 		return notifyq.Channel(name), true
 	}
-	channel = r.api.channel(name)
-	return channel, r.api.serves(channel)
+	return r.api.ruleChannel(name)
 }
 
 func (a *apiHandler) decodePolicy(body []byte, stored ...notifyq.Channel) (p notifyq.Policy, reason string, err error) {

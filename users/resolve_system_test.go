@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -94,7 +96,7 @@ func TestSystemADigestSurvivesAnAddressChange(t *testing.T) {
 	require.Empty(t, a.run(0))
 	a.put(person("ann", "new@example.com"))
 	a.notify(news("c", "ann"))
-	require.Equal(t, []string{"new@example.com [a][b]", "new@example.com [c]", "shared@example.com [a]"}, a.run(2*time.Hour))
+	require.Equal(t, []string{"new@example.com [a][b][c]", "shared@example.com [a]"}, a.run(2*time.Hour))
 }
 
 func TestSystemSensitiveAndUnknownJobsNeverMove(t *testing.T) {
@@ -280,12 +282,88 @@ func TestSystemALimitDropsNoPartOfASplitDigest(t *testing.T) {
 	a.notify(news("a", "ann", "ben"))
 	require.Empty(t, a.run(30*time.Minute))
 	a.put(person("ann", "ann@new.example"), person("ben", "ben@new.example"))
-	a.notify(news("b", "ann"))
+	missed := a.notify(news("b", "ann")).Jobs[0]
+	setKey := func(key *string) { // hides the item, which a worker of 0.4.0 would not look for
+		_, err := a.db.Pool.Exec(t.Context(), "update "+a.db.Schema+".notifications set digest_key = $2 where id = $1", missed, key)
+		require.NoError(t, err)
+	}
+	setKey(new("hidden"))
 	require.Equal(t, []string{"ann@new.example [a]", "ben@new.example [a]"}, a.run(40*time.Minute))
+	setKey(nil)
 	require.Empty(t, a.run(time.Hour))
 
 	late := a.notify(news("c", "ann", "ben")).Jobs
 	require.Empty(t, a.run(2*time.Hour))
 	require.Equal(t, notifyq.ReasonCategoryLimit, a.job(late[1]).Reason, "Ben's item came after his digest")
 	require.Equal(t, []string{"ann@new.example [b][c]"}, a.run(24*time.Hour))
+}
+
+func TestSystemAnAddressChangeMakesOneDigest(t *testing.T) {
+	t.Parallel()
+	// A step with an at sign is Ann's new address, and any other is a notice.
+	for name, c := range map[string]struct {
+		steps          string
+		sendNow, erase string
+		limit          bool
+		want           string
+	}{
+		"only the first is due": {steps: "a b new@x.test c d", want: "new@x.test [a][b][c][d]"},
+		"three addresses":       {steps: "a mid@x.test b new@x.test c last@x.test", want: "last@x.test [a][b][c]"},
+		"a change back":         {steps: "a new@x.test b old@x.test c", want: "old@x.test [a][b][c]"},
+		"send the old now":      {steps: "a b new@x.test c", sendNow: "b", want: "new@x.test [a][b][c]"},
+		"send the new now":      {steps: "a b new@x.test c", sendNow: "c", want: "new@x.test [a][b][c]"},
+		"one digest a day":      {steps: "a new@x.test b", limit: true, want: "new@x.test [a][b]"},
+		"the old is erased":     {steps: "a new@x.test b", erase: "old@x.test", sendNow: "b", want: "new@x.test [b]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, ctx := newApp(t, users.Via{Channel: email, Digest: time.Hour}), t.Context()
+			if c.limit {
+				a.worker.RateLimits = []notifyq.RateLimit{{Max: 1, Window: 24 * time.Hour}}
+			}
+			a.put(person("ann", "old@x.test"))
+			jobs := map[string]uuid.UUID{}
+			for step := range strings.FieldsSeq(c.steps) {
+				if strings.Contains(step, "@") {
+					a.put(person("ann", step))
+					continue
+				}
+				if jobs[step] = a.notify(news(step, "ann")).Jobs[0]; step == "a" {
+					require.NoError(t, notifyqtest.Advance(ctx, a.db.Pool, a.db.Schema, 30*time.Minute))
+				}
+			}
+			if c.erase != "" {
+				_, err := a.queue.Erase(ctx, notifyq.EraseParams{Recipient: c.erase})
+				require.NoError(t, err)
+			}
+			wait := 40 * time.Minute
+			if c.sendNow != "" {
+				_, err := a.queue.SendNow(ctx, jobs[c.sendNow], op)
+				require.NoError(t, err)
+				wait = 0
+			}
+			require.Equal(t, []string{c.want}, a.run(wait))
+			require.Zero(t, a.count("notification_queue"))
+		})
+	}
+}
+
+func TestSystemDigestsOfDevicesKeysAndTenantsStayApart(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: push, Digest: time.Hour}, users.Via{Channel: email, Digest: time.Hour})
+	other := a.tenant("other")
+	other.put(person("ann", "old@x.test"))
+	other.notify(news("x", "ann"))
+	a.put(person("ann", "old@x.test"))
+	a.addDevice("ann", "phone")
+	a.notify(news("a", "ann"))
+	a.put(person("ann", "new@x.test"))
+	a.addDevice("ann", "tablet")
+	a.notify(news("b", "ann"))
+	keyed := news("c", "ann")
+	keyed.DigestKey = "post"
+	a.notify(keyed)
+	require.Equal(t, []string{
+		"new@x.test [a][b]", "new@x.test [c]", "old@x.test [x]", "phone [a][b]", "phone [c]", "tablet [b]", "tablet [c]",
+	}, a.run(2*time.Hour))
 }

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -210,10 +211,19 @@ func describeTenantPaused(s *jobState) Cause {
 }
 
 func describeChannelPaused(s *jobState) Cause {
+	paused := cmp.Or(s.PausedWith, s.Job.Channel)
 	return Cause{
-		Text:   "The " + s.Job.Channel + " channel was paused at " + formatTime(s.PausedAt) + ".",
-		Advice: resumeChannel(s.Job.Channel), By: s.PausedBy.Actor, Reason: s.PausedBy.Reason,
+		Text:   "The " + paused + " channel was paused at " + formatTime(s.PausedAt) + "." + alsoCovers(paused, s.Job.Channel),
+		Advice: resumeChannel(paused), By: s.PausedBy.Actor, Reason: s.PausedBy.Reason,
 	}
+}
+
+// alsoCovers returns a sentence if a rule for general applies to one of its subchannels, or else "".
+func alsoCovers(general, channel string) string {
+	if general == channel {
+		return ""
+	}
+	return " " + general + " covers " + channel + "."
 }
 
 func describeNoWorker(s *jobState) Cause {
@@ -246,8 +256,8 @@ func describeTenantQuota(s *jobState) Cause {
 	if s.waitsForCopies() {
 		return describeCopies(s)
 	}
-	p := s.delay.Quota
-	text, usable := fmt.Sprintf("The tenant has used its %s %s quota of %d", p.Name, s.Job.Channel, p.Limit), p.Limit
+	p, channel := s.delay.Quota, cmp.Or(s.delay.QuotaChannel, s.Job.Channel)
+	text, usable := fmt.Sprintf("The tenant has used its %s %s quota of %d", p.Name, channel, p.Limit), p.Limit
 	do := "To send the job sooner, raise the tenant's quota."
 	if s.Job.Priority != priorityHigh {
 		usable -= p.HighOnly
@@ -256,7 +266,7 @@ func describeTenantQuota(s *jobState) Cause {
 		text += fmt.Sprintf(", except for %d in the reserve for HIGH jobs", left)
 		do = "To send the job sooner, raise the tenant's quota or lower its reserve."
 	}
-	text += "."
+	text += "." + alsoCovers(channel, s.Job.Channel)
 	if p.Sent < usable {
 		text += " The quota includes " + count(int(p.Reserved), "job") + " in flight or with an unknown outcome."
 	}

@@ -51,7 +51,7 @@ func (r Reader) channels(ctx context.Context, withWaits bool) ([]Channel, []tena
 	return channels, waits, nil
 }
 
-// tenantChannels copies only the name and the time of a pause. The rest of a row describes other tenants and operators.
+// tenantChannels copies only the name, and the time and channel of a pause. The rest of a row describes other tenants and operators.
 func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (channels []Channel, waits []tenant.Wait, err error) {
 	names := make([]string, len(rows))
 	for i := range rows {
@@ -63,7 +63,7 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 	}
 	own := byChannel(flows)
 	for i, name := range names {
-		c := store.ChannelRow{Name: name, PausedAt: rows[i].PausedAt}
+		c := store.ChannelRow{Name: name, PausedAt: rows[i].PausedAt, PausedWith: rows[i].PausedWith}
 		for _, f := range own[name] {
 			c.Due, c.Lag = min(c.Due+f.Due, store.AheadCap+1), max(c.Lag, f.Lag)
 		}

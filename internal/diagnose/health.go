@@ -188,7 +188,7 @@ func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
 	switch {
 	case !c.PausedAt.IsZero():
 		p.Code, p.Since, p.Text = ProblemChannelPaused, c.PausedAt, pausedText(c)
-		p.Advice = resumeChannel(name)
+		p.Advice = resumeChannel(cmp.Or(c.PausedWith, name))
 	case workers.running == 0 && c.Due > 0 && s.workersKnown():
 		p.Code, p.Level = ProblemNoWorker, LevelCritical
 		p.Text, p.Do = "No running worker is registered for "+name+"."+channelHint(name, s.workers), "Start a worker with a provider for this channel."
@@ -223,14 +223,15 @@ func (s *snapshot) lagLevel(lag time.Duration) Level {
 }
 
 func pausedText(c *Channel) string {
-	text := c.Name + " was paused"
+	paused := cmp.Or(c.PausedWith, c.Name)
+	text := paused + " was paused"
 	if c.PausedBy.Actor != "" {
 		text += " by " + c.PausedBy.Actor
 	}
 	if c.PausedBy.Reason != "" {
 		text += `: "` + c.PausedBy.Reason + `"`
 	}
-	return text + "."
+	return text + "." + alsoCovers(paused, c.Name)
 }
 
 func dueText(due int) string {
@@ -272,15 +273,17 @@ func (s *snapshot) limitProblems() (all []Problem) {
 			continue
 		}
 		p := Problem{Code: ProblemTenantLimited, Level: LevelWarning, Tenant: w.Tenant, Since: s.now.Add(-w.For)}
+		quota := cmp.Or(w.QuotaChannel, w.Channel)
 		switch {
 		case w.Paused:
 			p.Code, p.Text = ProblemTenantPaused, "Tenant "+w.Tenant+" is paused and has due jobs."
 			p.Advice = resumeTenant(w.Tenant)
 		case w.ReserveLeft:
-			p.Channel, p.Text = w.Channel, "Tenant "+w.Tenant+" has used its "+w.Channel+" quota, except the reserve for HIGH jobs, and has due jobs."
+			p.Channel, p.Text = w.Channel, "Tenant "+w.Tenant+" has used its "+quota+" quota, except the reserve for HIGH jobs, and has due jobs."
+			p.Text += alsoCovers(quota, w.Channel)
 			p.Do = "To send the jobs before the quota resets, raise it or lower its reserve."
 		case w.Quota:
-			p.Channel, p.Text = w.Channel, "Tenant "+w.Tenant+" has used its "+w.Channel+" quota and has due jobs."
+			p.Channel, p.Text = w.Channel, "Tenant "+w.Tenant+" has used its "+quota+" quota and has due jobs."+alsoCovers(quota, w.Channel)
 			p.Do = "To send the jobs before the quota resets, raise it."
 		default:
 			p.Text, p.Do = "Jobs of tenant "+w.Tenant+" are waiting for its rate limit.", "To send the jobs sooner, raise the limit."

@@ -32,6 +32,10 @@ const (
 // Target holds the names that an operator action was given. Empty names are ignored.
 type Target struct {
 	Tenants, Channels []string
+	// Covering is set if the action also applies to the subchannels of Channels.
+	Covering bool
+	// Resumed is a channel that was resumed. Other pauses may still cover it or its subchannels.
+	Resumed string
 	// NoTenant is the warning for an action that reached only jobs without a tenant. It applies if any job has one.
 	NoTenant string
 	// Stored is the kind of data that the action stores, which therefore does not show that a tenant exists.
@@ -59,8 +63,13 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 	if err == nil && slices.ContainsFunc(t.Channels, func(name string) bool { return name != "" }) {
 		var served []string
 		if served, err = r.Store.ServedChannels(ctx, r.Pool); err == nil {
-			all = append(all, channelWarnings(t.Channels, served)...)
+			all = append(all, channelWarnings(t, served)...)
 		}
+	}
+	if err == nil && t.Resumed != "" {
+		var paused []string
+		paused, err = r.Store.PausedChannels(ctx, r.Pool)
+		all = append(all, pauseWarnings(t.Resumed, paused)...)
 	}
 	if err == nil && t.Group.Name != "" {
 		var names []string
@@ -185,13 +194,31 @@ func didYouMean(name string, known []string) string {
 	return ""
 }
 
-func channelWarnings(channels, served []string) (all []string) {
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(channels))) {
-		if warning := channelWarning(name, served); warning != "" && len(all) < maxWarnings {
+func channelWarnings(t Target, served []string) (all []string) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(t.Channels))) {
+		warning, sub := channelWarning(name, served), slices.IndexFunc(served, func(s string) bool { return store.Covers(name, s) })
+		switch {
+		case warning == "" || sub >= 0 && t.Covering:
+		case sub >= 0:
+			all = append(all, fmt.Sprintf("No worker serves the channel %q. This does not cover its subchannels, such as %q.", name, served[sub]))
+		default:
 			all = append(all, warning)
 		}
 	}
-	return all
+	return all[:min(len(all), maxWarnings)]
+}
+
+func pauseWarnings(resumed string, paused []string) (all []string) {
+	for _, name := range paused {
+		switch {
+		case name == resumed: // it was paused again meanwhile
+		case store.Covers(name, resumed):
+			all = append(all, fmt.Sprintf("The channel %q stays paused until %q is resumed.", resumed, name))
+		case store.Covers(resumed, name):
+			all = append(all, fmt.Sprintf("The channel %q stays paused, because it has a pause of its own.", name))
+		}
+	}
+	return all[:min(len(all), maxWarnings)]
 }
 
 // channelWarning returns "" for a channel that a worker serves. Without any worker, it recognizes only a standard name in

@@ -432,7 +432,8 @@ var restaggerSQL = register(`
 with waiting as materialized (
     select q.id, q.next_attempt_at as due, q.last_redriven_at
       from @notification_queue q
-     where q.status = {pending} and q.channel = $1 and isfinite(q.next_attempt_at) and ` + staggeredSQL + `
+     where q.status = {pending} and q.channel between $1::text and $1 || '/' and ` + coversSQL("$1", "q.channel") + `
+       and isfinite(q.next_attempt_at) and ` + staggeredSQL + `
        and exists (select from @channel_states c where c.channel = $1 and c.paused_at is not null)
        for update skip locked
 ), gaps as (
@@ -448,9 +449,9 @@ with waiting as materialized (
 update @redrives r
    set catch_up_until = greatest(r.catch_up_until, (select max(m.next_attempt_at) from moved m
                                                      where m.last_redriven_at >= r.started_at and m.tenant = coalesce(r.tenant, m.tenant)))
- where r.ended_at is null and r.per_second > 0 and coalesce(r.channel, $1) = $1`)
+ where r.ended_at is null and r.per_second > 0 and ` + coversSQL("$1", "coalesce(r.channel, $1)"))
 
-// Restagger restarts the schedule of a paused channel's redriven jobs from now. It scans the channel's pending jobs.
+// Restagger restarts the schedule of the redriven jobs that a channel's pause covers, from now. It scans all pending jobs that it covers.
 func (s *Store) Restagger(ctx context.Context, pool *pgxpool.Pool, channel string) error {
 	return pinnedAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(restaggerSQL), channel) })
 }

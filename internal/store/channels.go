@@ -2,18 +2,62 @@ package store
 
 import (
 	"context"
+	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
+// Covers reports whether channel is general or one of its subchannels, as PUSH.ios is of PUSH.
+func Covers(general, channel string) bool {
+	rest, ok := strings.CutPrefix(channel, general)
+	return ok && general != "" && (rest == "" || rest[0] == '.')
+}
+
+// Covering yields the channels that cover channel, from the most general one to itself.
+func Covering(channel string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for i := range len(channel) {
+			if channel[i] == '.' && !yield(channel[:i]) {
+				return
+			}
+		}
+		yield(channel)
+	}
+}
+
+// coversSQL is Covers.
+func coversSQL(general, channel string) string {
+	return `starts_with(` + channel + ` || '.', ` + general + ` || '.')`
+}
+
+// coveringStatesSQL selects the rows c that cover a channel. For a name without a dot, the range is one key.
+func coveringStatesSQL(channel string) string {
+	return ` from @channel_states c where c.channel between split_part(` + channel + `, '.', 1) and ` + channel + ` and ` + coversSQL("c.channel", channel)
+}
+
+// pausedSQL is true if a pause covers a channel. OFFSET 0 keeps it a lookup.
+func pausedSQL(channel string) string {
+	return `exists (select` + coveringStatesSQL(channel) + ` and c.paused_at is not null offset 0)`
+}
+
+// joinPauseSQL joins the most specific pause that covers a channel as pause, and its audit entry as p.
+func joinPauseSQL(channel string) string {
+	return `left join lateral (select c.channel, c.paused_at` + coveringStatesSQL(channel) + ` and c.paused_at is not null
+                      order by c.channel desc limit 1) pause on true
+  left join lateral (select o.actor, o.reason from @operations o
+                      where o.channel = pause.channel and o.what = 'pause' order by o.at desc limit 1) p on true`
+}
+
 // ChannelRow is the state of a channel.
 type ChannelRow struct {
 	Name                     string
 	PausedAt                 time.Time // zero if not paused
 	PausedBy                 By
+	PausedWith               string    // the more general channel whose pause this is, or empty
 	CircuitOpenedAt, ProbeAt time.Time // when the circuit opened, and the time of the next probe
 	Due                      int       // jobs, up to AheadCap+1
 	Lag                      time.Duration
@@ -38,7 +82,8 @@ with recursive live(channel) as (
     union select c.channel from @channel_states c
     union select unnest(w.channels) from @workers w where w.gone_at is null
 )
-select n.channel, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), c.doubted_at, c.probe_at, least(coalesce(d.due, 0), $1),
+select n.channel, pause.paused_at, coalesce(nullif(pause.channel, n.channel), ''), coalesce(p.actor, ''), coalesce(p.reason, ''),
+       c.doubted_at, c.probe_at, least(coalesce(d.due, 0), $1),
        coalesce(case when isfinite(d.oldest) then (extract(epoch from statement_timestamp() - d.oldest) * 1000000)::bigint end, 0),
        (select count(*)
           from (values ({high}::smallint), ({normal}::smallint), ({low}::smallint)) as of(priority)
@@ -49,8 +94,7 @@ select n.channel, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), c.
           join @rate_limit_reservations r on r.job_id = any(array[q.id]) and r.booked)
   from names n
   left join @channel_states c on c.channel = n.channel
-  left join lateral (select o.actor, o.reason from @operations o
-                      where o.channel = n.channel and o.what = 'pause' order by o.at desc limit 1) p on c.paused_at is not null
+  `+joinPauseSQL("n.channel")+`
   left join lateral (
       select sum(x.due) as due, min(x.oldest) as oldest
         from (values ({high}::smallint), ({normal}::smallint), ({low}::smallint)) as of(priority)
@@ -66,7 +110,8 @@ func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withRepor
 		each(b, s.sql(channelStatesSQL), []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {
 			var c ChannelRow
 			var lag int64
-			err := row.Scan(&c.Name, timeScanner{&c.PausedAt}, &c.PausedBy.Actor, &c.PausedBy.Reason, timeScanner{&c.CircuitOpenedAt}, timeScanner{&c.ProbeAt}, &c.Due, &lag, &c.Limited)
+			err := row.Scan(&c.Name, timeScanner{&c.PausedAt}, &c.PausedWith, &c.PausedBy.Actor, &c.PausedBy.Reason,
+				timeScanner{&c.CircuitOpenedAt}, timeScanner{&c.ProbeAt}, &c.Due, &lag, &c.Limited)
 			c.Lag = fromMicros(lag)
 			known = append(known, c)
 			return err
@@ -118,6 +163,13 @@ on conflict (channel) do update set paused_at = excluded.paused_at where c.pause
 
 var resumeSQL = register(`
 update @channel_states set paused_at = null, resumed_at = statement_timestamp() where channel = $1 and paused_at is not null`)
+
+var pausedChannelsSQL = register(`select c.channel from @channel_states c where c.paused_at is not null order by c.channel`)
+
+// PausedChannels returns the channels that have a pause of their own.
+func (s *Store) PausedChannels(ctx context.Context, q Querier) ([]string, error) {
+	return collect(ctx, q, s.sql(pausedChannelsSQL), nil, pgx.RowTo[string])
+}
 
 // SetPaused pauses or resumes a channel. It is idempotent, but every call is audited.
 func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused bool, by By) error {

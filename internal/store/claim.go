@@ -141,7 +141,7 @@ with due as materialized (
     select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
       from (select l.channel, l.cap, l.number
               from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
-             where not exists (select from @channel_states c where c.channel = l.channel and c.paused_at is not null)
+             where not ` + pausedSQL("l.channel") + `
             offset 0) l
      cross join lateral (
          select p.priority, d.next_attempt_at, d.id, d.location, {whole} as whole

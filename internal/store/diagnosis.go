@@ -17,12 +17,13 @@ type Situation struct {
 	Workers   []KnownWorker
 	ForTenant bool // the reader may not learn about other tenants
 
-	LockedAt time.Time // when it was claimed
-	PausedAt time.Time // the channel
-	PausedBy By
-	SlotAt   time.Time // the booked rate limit slot
-	Ahead    int       // due jobs of a higher priority or earlier in the same flow, up to AheadCap+1
-	Subqueue string
+	LockedAt   time.Time // when it was claimed
+	PausedAt   time.Time // the channel
+	PausedBy   By
+	PausedWith string    // see ChannelRow
+	SlotAt     time.Time // the booked rate limit slot
+	Ahead      int       // due jobs of a higher priority or earlier in the same flow, up to AheadCap+1
+	Subqueue   string
 
 	Holds []HoldRow // on the job's scopes; the caller reads them with HoldsOn
 
@@ -53,12 +54,13 @@ const AheadCap = 10_000
 
 // Flows are served round-robin within a priority, so only the job's own flow is ahead of it there. {higher} selects the jobs of higher
 // priorities that the reader may know about.
-const situationTemplate = `
+var situationTemplate = `
 with job as materialized (
     select q.id, q.tenant, q.channel, q.priority, q.status, q.next_attempt_at, q.locked_at, q.subqueue, q.unanswered, q.resume_on
       from @notification_queue q where q.id = $1
 )
-select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), coalesce(p.reason, ''), r.reserved_at,
+select statement_timestamp(), j.locked_at, pause.paused_at, coalesce(nullif(pause.channel, j.channel), ''),
+       coalesce(p.actor, ''), coalesce(p.reason, ''), r.reserved_at,
        (select count(*)
           from ((select 1 from @notification_queue q
                   where {own} and (q.next_attempt_at, q.id) < (j.next_attempt_at, j.id) and q.next_attempt_at <= j.next_attempt_at
@@ -78,10 +80,8 @@ select statement_timestamp(), j.locked_at, c.paused_at, coalesce(p.actor, ''), c
        coalesce(case when j.resume_on is not null then j.unanswered end, 0), coalesce(j.resume_on <> '', false), coalesce(j.subqueue, '')
   from (select) one
   left join job j on true
-  left join @channel_states c on c.channel = any(array[j.channel])
   left join @rate_limit_reservations r on r.job_id = any(array[j.id]) and r.booked
-  left join lateral (select o.actor, o.reason from @operations o
-                      where o.channel = j.channel and o.what = 'pause' order by o.at desc limit 1) p on c.paused_at is not null`
+  ` + joinPauseSQL("j.channel")
 
 var (
 	situationSQL = register(situationTemplate, "{own}", inFlow(flowOf("j")),
@@ -120,7 +120,7 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 			return row.Scan(at.Job.targets()...)
 		})
 		each(b, sql, args, func(row pgx.CollectableRow) error {
-			return row.Scan(&at.Now, timeScanner{&at.LockedAt}, timeScanner{&at.PausedAt}, &at.PausedBy.Actor, &at.PausedBy.Reason,
+			return row.Scan(&at.Now, timeScanner{&at.LockedAt}, timeScanner{&at.PausedAt}, &at.PausedWith, &at.PausedBy.Actor, &at.PausedBy.Reason,
 				timeScanner{&at.SlotAt}, &at.Ahead, &at.Unanswered, &at.Resumable, &at.Subqueue)
 		})
 		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 const (
@@ -61,16 +62,20 @@ func (b *DigestBucket) LockName() string {
 // LockDigests serializes the builders of the buckets until tx ends, and returns the claims that are still held. Other items
 // may be in a previous builder's digest.
 func (s *Store) LockDigests(ctx context.Context, tx pgx.Tx, buckets []DigestBucket, claims Claims) (held []uuid.UUID, err error) {
+	b := &pgx.Batch{}
+	s.queueDigestLocks(b, buckets)
+	b.Queue(s.sql(heldClaimsSQL), claims.args()...).Query(collectIDs(&held))
+	err = tx.SendBatch(ctx, b).Close()
+	return held, err
+}
+
+func (s *Store) queueDigestLocks(b *pgx.Batch, buckets []DigestBucket) {
 	names := make([]string, len(buckets))
 	for i := range buckets {
 		names[i] = "notifyq digest\n" + s.schema + "\n" + buckets[i].LockName()
 	}
-	b := &pgx.Batch{}
 	b.Queue(digestTimeoutsSQL)
 	b.Queue(s.sql(lockDigestsSQL), names)
-	b.Queue(s.sql(heldClaimsSQL), claims.args()...).Query(collectIDs(&held))
-	err = tx.SendBatch(ctx, b).Close()
-	return held, err
 }
 
 // RecipientLock returns the advisory lock of the recipient with the given rate limit key.
@@ -153,6 +158,70 @@ func (s *Store) FindDigestItems(ctx context.Context, tx Querier, buckets []Diges
 	return collect(ctx, tx, s.sql(findDigestItemsSQL), digestBucketColumns.args(buckets, limit), func(row pgx.CollectableRow) (i FoundItem, err error) {
 		err = row.Scan(&i.Bucket, (*[16]byte)(&i.ID), &i.Bytes)
 		return i, err
+	})
+}
+
+// userItemsSQL selects the unfinished items n of the user's buckets that differ from b at most in their address. Its expressions
+// select the index notifications_user_items.
+const userItemsSQL = `@notifications n
+      where n.digest_window_us is not null and num_nulls(n.digest_id) = 1 and n.user_id is not null
+        and coalesce(n.user_id, '') = b.user_id and n.tenant = b.tenant and n.channel = b.channel
+        and coalesce(n.digest_key, '') = b.digest_key and coalesce(n.category, '') = b.category
+        and exists (select from @notification_queue q where q.id = n.id and q.cancel_reason is null offset 0)`
+
+var otherAddressesSQL = register(`
+select b.position - 1, x.*
+  from unnest({arrays}) with ordinality as b({columns}, position)
+ cross join lateral (
+     select distinct on (n.recipient) n.id, n.idempotency_key, n.recipient, n.recipient_key
+       from `+userItemsSQL+` and n.recipient <> b.recipient) x`, digestBucketColumns.parts(1)...)
+
+// AddressItem is one of a user's items at an address.
+type AddressItem struct {
+	Bucket                                  int // an index of the buckets
+	ID                                      uuid.UUID
+	IdempotencyKey, Recipient, RecipientKey string
+}
+
+// OtherAddresses returns one item of each bucket that differs from a given user's bucket only in its address.
+func (s *Store) OtherAddresses(ctx context.Context, pool *pgxpool.Pool, buckets []DigestBucket) (items []AddressItem, err error) {
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(otherAddressesSQL), digestBucketColumns.args(buckets)...).Query(func(rows pgx.Rows) (err error) {
+			items, err = pgx.CollectRows(rows, pgx.RowToStructByPos[AddressItem])
+			return err
+		})
+	})
+	return items, err
+}
+
+// An item has no attempts, reports or slots, so only its address changes. An erasure first sets cancel_reason, under the same lock.
+var moveItemsSQL = register(`
+with mine as materialized (
+    select x.id, x.recipient, x.recipient_key
+      from (select n.id, ($1::text[])[b.position] as recipient, ($2::text[])[b.position] as recipient_key
+              from unnest({arrays}) with ordinality as b({columns}, position)
+             cross join lateral (select n.id from `+userItemsSQL+` and n.recipient || '' = b.recipient offset 0) n
+             order by n.id) x
+     cross join lateral (select from @notification_queue q where q.id = x.id and q.cancel_reason is null for update) q
+)
+update @notifications n set recipient = mine.recipient, recipient_key = mine.recipient_key
+  from mine where n.id = any(array[mine.id]) and n.erased_at is null`, digestBucketColumns.parts(3)...)
+
+// BucketMove gives all items of a user's bucket another address.
+type BucketMove struct {
+	From                    DigestBucket
+	Recipient, RecipientKey string
+}
+
+// MoveBuckets also moves claimed items. It takes the buckets' locks, so that no builder has items with two addresses.
+func (s *Store) MoveBuckets(ctx context.Context, pool *pgxpool.Pool, moves []BucketMove) error {
+	buckets, to, keys := make([]DigestBucket, len(moves)), make([]string, len(moves)), make([]string, len(moves))
+	for i := range moves {
+		buckets[i], to[i], keys[i] = moves[i].From, moves[i].Recipient, moves[i].RecipientKey
+	}
+	return pinned(ctx, pool, func(b *pgx.Batch) {
+		s.queueDigestLocks(b, buckets)
+		b.Queue(s.sql(moveItemsSQL), digestBucketColumns.args(buckets, to, keys)...)
 	})
 }
 

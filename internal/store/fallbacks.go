@@ -136,7 +136,8 @@ select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
        q.id is not null, coalesce(q.waits_for, ''),
        coalesce(q.last_error is null and q.attempt_count = q.status and coalesce(q.locked_at > f.deadline, true)
                 and coalesce(q.expires_at > statement_timestamp(), true) and not exists (
-                    select from @channel_states c where c.channel = n.channel and num_nonnulls(c.paused_at, c.doubted_at) > 0 offset 0), false),
+                    select`+coveringStatesSQL("n.channel")+`
+                       and (c.paused_at is not null or c.channel = n.channel and c.doubted_at is not null) offset 0), false),
        n.channel in (select unnest(w.channels) from @workers w where w.gone_at is null),
        {due_in}, {expires_in}, -{lateness}, coalesce(own.fallback_after_us, {lateness} - {scheduled})
   from unnest($1::uuid[]) x (id)

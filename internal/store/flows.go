@@ -55,7 +55,7 @@ with recursive newest as materialized (
     select q.tenant, q.subqueue, q.next_attempt_at
       from @notification_queue q
      where q.status = {pending} and q.channel = $1 and q.priority = $2 and q.next_attempt_at between $7 and statement_timestamp()
-       and not exists (select from @channel_states c where c.channel = $1 and c.paused_at is not null)
+       and not `+pausedSQL("$1::text")+`
      order by q.next_attempt_at desc
      limit $3::int
 ), walk(tenant, subqueue, last_at, step) as (

@@ -89,7 +89,7 @@ const faultOf = `case when not {checked} and i.due_at > statement_timestamp() + 
 // {handed_off} selects the jobs to insert as claimed: jobs with no explicit due time whose channel is not paused.
 // Without a Handoff it is false, and the planner drops the dependent expressions. {committing} applies the commit
 // settings of our own transactions; a separate statement would add a tenth to the cost of a small one.
-const insertTemplate = `
+var insertTemplate = `
 with clock as materialized (
     select prefix from ` + idPrefixSQL + `
 ), fresh as (
@@ -107,7 +107,7 @@ with clock as materialized (
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at{options}
 ), open_channels as materialized (
     select t.channel from unnest($1::text[]) as t(channel)
-     where not exists (select from @channel_states c where c.channel = t.channel and c.paused_at is not null)
+     where not ` + pausedSQL("t.channel") + `
 ), in_use as materialized (
     select {rules} as rules
 ), queued as (

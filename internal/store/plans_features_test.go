@@ -55,6 +55,14 @@ func (p *planTables) digestPlans() map[string]planned {
 			sql: p.store.sql(findDigestItemsSQL), args: digestBucketColumns.args([]DigestBucket{{RecipientKey: "ann", Channel: "EMAIL"}}, planBatch),
 			reads: []string{"notifications_digest_items", "notifications_pkey", "notification_queue_pkey", "groups_pkey"},
 		},
+		"addresses": {
+			sql: p.store.sql(otherAddressesSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}),
+			reads: []string{"notifications_user_items", "notification_queue_pkey"}, sorts: 1,
+		},
+		"move": {
+			sql: p.store.sql(moveItemsSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}, []string{"new"}, []string{"new"}),
+			reads: []string{"notifications_user_items", "notification_queue_pkey", "notifications_pkey"}, sorts: 1,
+		},
 		"split": {sql: p.store.sql(splitBucketsSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}), reads: []string{"notifications_user"}},
 		"lock":  {sql: p.store.sql(lockDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
 		"place": {sql: p.store.sql(placeDigestsSQL), args: []any{ids, slices.Repeat([]time.Time{time.Now()}, len(ids))}, reads: []string{"notification_queue_pkey"}},

@@ -76,43 +76,44 @@ select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() - k.window_us * interval '1 microsecond'
          and r.reserved_at <= statement_timestamp() + k.ahead_us * interval '1 microsecond'
-         and (k.channel = '' or r.channel = k.channel) and not r.booked
+         and {counted} and not r.booked
        order by r.limit_key desc, r.reserved_at desc
        limit k.past)
      union all
      (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
        where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() - k.window_us * interval '1 microsecond'
-         and r.reserved_at <= statement_timestamp() and (k.channel = '' or r.channel = k.channel) and r.booked
+         and r.reserved_at <= statement_timestamp() and {counted} and r.booked
        order by r.limit_key desc, r.reserved_at desc
        limit k.past)
      union all
      (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
-       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel = '' or r.channel = k.channel)
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and {counted}
        order by r.limit_key, r.reserved_at
        limit k.near)
      union all
      (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
-       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel = '' or r.channel = k.channel)
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and {counted}
        order by r.limit_key desc, r.reserved_at desc
        limit k.last)
      union all
      (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
-       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel = '' or r.channel = k.channel) and r.urgent
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and {counted} and r.urgent
        order by r.limit_key, r.reserved_at
        limit k.near)
      union all
      (select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
         from @rate_limit_reservations r
-       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and (k.channel = '' or r.channel = k.channel) and r.urgent
+       where r.limit_key = k.limit_key and r.reserved_at > statement_timestamp() and {counted} and r.urgent
        order by r.limit_key desc, r.reserved_at desc
        limit k.last)) r
 union all
 select r.job_id, r.limit_key, r.channel, r.reserved_at, r.booked, r.urgent
-  from @rate_limit_reservations r where r.job_id = any($8::uuid[])`)
+  from @rate_limit_reservations r where r.job_id = any($8::uuid[])`,
+	"{counted}", `(k.channel in ('', r.channel) or `+coversSQL("k.channel", "r.channel")+`)`)
 
 var reserveSQL = register(`
 insert into @rate_limit_reservations as r (job_id, limit_key, channel, reserved_at, booked)

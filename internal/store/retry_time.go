@@ -34,7 +34,7 @@ with held as materialized (
      cross join lateral (
          select coalesce(q.refunded_until, q.next_attempt_at) as since, least(q.locked_at, greatest(
                     q.next_attempt_at, c.tenant_until,
-                    (select s.resumed_at from @channel_states s where s.channel = q.channel),
+                    (select max(c.resumed_at)`+coveringStatesSQL("q.channel")+`),
                     (select g.resumed_at from @notifications n
                       cross join lateral (select g.resumed_at from @groups g where g.tenant = n.tenant and g.name = n.group_name offset 0) g
                       where n.id = q.id))) as until

@@ -127,7 +127,7 @@ select count(*)
    and (q.status = {processing} or q.next_attempt_at <= statement_timestamp() + $2::bigint * interval '1 microsecond'
         or q.waits_for = 'fallback' and q.next_attempt_at <= statement_timestamp() + interval '1 second'
            and not exists (select from @notifications n join @notification_queue p on p.id = n.fallback_for where n.id = q.id))
-   and not exists (select from @channel_states c where c.channel = q.channel and c.paused_at is not null)
+   and not ` + pausedSQL("q.channel") + `
    and (q.status = {processing} or q.channel || ' ' || (q.priority = {high})::text || ' ' || q.tenant <> all($3::text[])
         and not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null)
         and ($4::boolean or strpos(q.subqueue, '` + resolveMark + `') = 0) and ($5::boolean or strpos(q.subqueue, '` + prepareMark + `') = 0))
@@ -139,9 +139,13 @@ select count(*)
 // It omits paused tenants, the given full quotas, and jobs that need other hooks. It scans the whole queue, so use
 // it only in tests.
 func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration, full []FullQuota, hooks Hooks) (int, error) {
-	keys := make([]string, len(full))
-	for i, k := range full {
-		keys[i] = k.Channel + " " + strconv.FormatBool(k.High) + " " + k.Tenant
+	keys := []string{}
+	for _, k := range full {
+		for _, channel := range channels {
+			if Covers(k.Channel, channel) {
+				keys = append(keys, channel+" "+strconv.FormatBool(k.High)+" "+k.Tenant)
+			}
+		}
 	}
 	var n int
 	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d), keys, hooks.Has(HookResolve), hooks.Has(HookPrepare)).Scan(&n)

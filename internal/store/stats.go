@@ -59,16 +59,16 @@ with recursive channel as (
       from channel c where c.channel is not null
 )
 select coalesce((extract(epoch from max(statement_timestamp() - d.next_attempt_at)) * 1000000)::bigint, 0)
-  from channel c
+  from channel l
  cross join unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority)
  cross join lateral (
      select q.next_attempt_at
        from @notification_queue q
-      where q.status = {pending} and q.channel = c.channel and q.priority = p.priority and q.next_attempt_at <= statement_timestamp()
+      where q.status = {pending} and q.channel = l.channel and q.priority = p.priority and q.next_attempt_at <= statement_timestamp()
         and q.next_attempt_at > '-infinity'
       order by q.next_attempt_at limit 1) d
- where c.channel is not null
-   and not exists (select from @channel_states s where s.channel = c.channel and s.paused_at is not null)`)
+ where l.channel is not null
+   and not ` + pausedSQL("l.channel"))
 
 // Transactions, standbys, replication slots and prepared transactions all hold snapshots. Any role can read their age
 // in transactions, but timestamps require monitoring privileges.
@@ -129,7 +129,7 @@ with live as (
     select count(*) filter (where tenant = $1 and status = {pending}) as pending,
            count(*) filter (where tenant = $1 and status = {processing}) as processing, count(*) >= $2 as at_all,
            min(next_attempt_at) filter (where tenant = $1 and status = {pending} and next_attempt_at <= statement_timestamp() and next_attempt_at > '-infinity'
-                and channel <> all(array(select c.channel from @channel_states c where c.paused_at is not null))) as first_due
+                and not (channel || '.') like any(array(select replace(c.channel, '_', chr(92) || '_') || '.%' from @channel_states c where c.paused_at is not null))) as first_due
       from (select x.tenant, x.status, x.next_attempt_at, x.channel from {live} limit $2) t
 ), ended as (
     select s.status, (select count(*) from (select from @notification_outcomes o

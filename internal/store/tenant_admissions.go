@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"hash/fnv"
 	"maps"
@@ -113,7 +114,7 @@ func (u *QuotaUse) NextSince(now time.Time) time.Time {
 }
 
 // QuotaReservation is a job's share of a quota. Whether it still counts is derived from the job, so the statements that
-// end a claim need not release it, and cannot leak it.
+// end a claim need not release it, and cannot leak it. It has the job's channel, and counts against every quota that covers that.
 type QuotaReservation struct {
 	QuotaKey
 	JobID uuid.UUID
@@ -175,20 +176,20 @@ on conflict (tenant) do update
        urgent_until = excluded.urgent_until`, rateBucketColumns.parts(1)...)
 
 // Usage and reservations must be read in one snapshot, because recording a job moves it from one to the other. Each row begins
-// with its quota's position. The last two columns are the time of a reservation and the oldest ID in the usage log.
-const quotaUseTemplate = `
+// with its quota's position. The last columns are the time of a reservation, the oldest ID in the usage log and a reservation's channel.
+var quotaUseTemplate = `
 select k.number::int - 1, u.*
   from unnest($1::text[], $2::text[], $3::timestamptz[], $4::uuid[], $5::int[], $6::int[])
        with ordinality as k(tenant, channel, since, log_from, first_job, last_job, number)
  cross join lateral (
      select u.day - date 'epoch', u.sent, u.copies, 0, null::uuid, null::uuid, 0, 0::smallint, false, false, null::timestamptz, false,
-            null::timestamptz, null::text
+            null::timestamptz, null::text, null::text
        from @tenant_usage u
-      where u.tenant = k.tenant and u.day >= (statement_timestamp() at time zone 'UTC')::date - 31 and u.channel = k.channel
+      where u.tenant = k.tenant and u.day >= (statement_timestamp() at time zone 'UTC')::date - 31 and ` + coversSQL("k.channel", "u.channel") + `
      union all
      select l.day - date 'epoch', sum(l.sent), sum(l.copies), 0, null, null, 0, 0::smallint, false, false, null, false, null,
-            min(l.id::text collate "C")
-       from @tenant_usage_log l where l.tenant = k.tenant and l.id >= k.log_from and l.channel = k.channel group by l.day
+            min(l.id::text collate "C"), null
+       from @tenant_usage_log l where l.tenant = k.tenant and l.id >= k.log_from and ` + coversSQL("k.channel", "l.channel") + ` group by l.day
      union all
      select r.day - date 'epoch', 0, r.copies, case when r.copies > 0 then ` + sentOnSQL + ` else 0 end,
             r.job_id, r.claim_token, r.redrive_count, r.attempt, coalesce(q.claim_token = r.claim_token, false),
@@ -196,7 +197,7 @@ select k.number::int - 1, u.*
               where a.id = r.job_id and ((a.redrive_count, a.number) >= (r.redrive_count, r.attempt) or ` + provenAttemptSQL + `))
                 and not exists (select from @notification_outcomes o where o.id = r.job_id and o.status = {sent} offset 0),
             coalesce(q.locked_at, q.next_attempt_at), coalesce(q.priority = {high}, false),
-            case when r.claim_token <> ` + idleTokenSQL + ` then r.reserved_at end, null
+            case when r.claim_token <> ` + idleTokenSQL + ` then r.reserved_at end, null, nullif(r.channel, k.channel)
        from ({reservations}) r
        left join lateral (
            select q.claim_token, q.locked_at, q.next_attempt_at, q.priority from @notification_queue q where q.id = r.job_id offset 0) q on true
@@ -214,19 +215,26 @@ const (
 	idleTokenSQL = `'00000000-0000-0000-0000-000000000000'::uuid`
 	ofQuotaSQL   = ` from @quota_reservations r where r.tenant = k.tenant and r.channel = k.channel`
 	idleSQL      = ofQuotaSQL + ` and r.claim_token = ` + idleTokenSQL
+	// Subchannels are scanned separately, because an index can skip to a time or a job only within one channel.
+	ofSubchannelsSQL   = ` from @quota_reservations r where r.tenant = k.tenant and r.channel >= k.channel || '.' and r.channel < k.channel || '/'`
+	subchannelsIdleSQL = ofSubchannelsSQL + ` and r.claim_token = ` + idleTokenSQL
+	activeSinceSQL     = ` and r.claim_token <> ` + idleTokenSQL + ` and isfinite(r.reserved_at) and r.reserved_at >= k.since`
 )
 
 var (
-	fullQuotaUseSQL = register(quotaUseTemplate, "{reservations}", `select r.*`+ofQuotaSQL, "{idle counts}", ``)
+	fullQuotaUseSQL = register(quotaUseTemplate, "{reservations}", `select r.*`+ofQuotaSQL+` union all select r.*`+ofSubchannelsSQL, "{idle counts}", ``)
 	quotaUseSQL     = register(quotaUseTemplate, "{reservations}", `
-           (select r.*`+ofQuotaSQL+` and r.claim_token <> `+idleTokenSQL+` and isfinite(r.reserved_at) and r.reserved_at >= k.since
-             order by r.reserved_at)
+           (select r.*`+ofQuotaSQL+activeSinceSQL+` order by r.reserved_at)
+           union all
+           (select r.*`+ofSubchannelsSQL+activeSinceSQL+` order by r.channel, r.reserved_at)
+           union all
+           select r.*`+subchannelsIdleSQL+` and coalesce(r.job_id) = any(($7::uuid[])[k.first_job:k.last_job])
            union all
            select r.* from (select unnest(($7::uuid[])[k.first_job:k.last_job]) as id where exists (select`+idleSQL+`)) j
             cross join lateral (select r.*`+idleSQL+` and r.job_id = j.id offset 0) r`,
 		"{idle counts}", `union all
-     select r.day - date 'epoch', count(*), sum(r.copies), 0, null, `+idleTokenSQL+`, 0, 0::smallint, false, false, null, false, null, null
-     `+idleSQL+` group by r.day`)
+     select r.day - date 'epoch', count(*), sum(r.copies), 0, null, `+idleTokenSQL+`, 0, 0::smallint, false, false, null, false, null, null, null
+       from (select r.day, r.copies`+idleSQL+` union all select r.day, r.copies`+subchannelsIdleSQL+`) r group by r.day`)
 )
 
 // quotaRead is one quota of a statement.
@@ -261,12 +269,12 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		q.Sent, q.idle, q.Reservations, q.oldest = make(map[Day]int64), make(map[Day]int64), nil, time.Time{}
 	}
 	var (
-		number     int
-		count      int64
-		job, token pgtype.UUID
-		r          QuotaReservation
-		written    time.Time
-		logID      pgtype.Text
+		number            int
+		count             int64
+		job, token        pgtype.UUID
+		r                 QuotaReservation
+		written           time.Time
+		logID, subchannel pgtype.Text
 	)
 	targets := []any{
 		&number, (*int32)(&r.Day), &count, &r.Copies, (*int32)(&r.SentOn),
@@ -274,7 +282,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		timeScanner{&r.ActiveAt},
 		&r.High,
 		timeScanner{&written},
-		&logID,
+		&logID, &subchannel,
 	}
 	_, err := pgx.ForEachRow(rows, targets, func() error {
 		q := quotas[number]
@@ -285,6 +293,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		}
 		switch r.QuotaKey, r.JobID, r.Token = q.QuotaKey, job.Bytes, token.Bytes; {
 		case job.Valid:
+			r.Channel = cmp.Or(subchannel.String, q.Channel)
 			q.Reservations = append(q.Reservations, r)
 		case token.Valid:
 			q.idle[r.Day] = count

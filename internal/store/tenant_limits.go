@@ -89,7 +89,7 @@ func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
 	return e
 }
 
-// Quota limits a tenant's deliveries on one channel.
+// Quota limits a tenant's deliveries on one channel and its subchannels.
 type Quota struct {
 	Daily   int64 `json:"daily,omitempty"`
 	Monthly int64 `json:"monthly,omitempty"`
@@ -104,7 +104,17 @@ func (l *TenantLimits) Paused() bool { return !l.PausedAt.IsZero() }
 
 // MayHold reports whether the limits can delay due jobs on a channel.
 func (l *TenantLimits) MayHold(channel string) bool {
-	return l.Paused() || l.Rate > 0 || l.Quotas[channel] != Quota{}
+	return l.Paused() || l.Rate > 0 || l.HasQuota(channel)
+}
+
+// HasQuota reports whether a quota covers a channel.
+func (l *TenantLimits) HasQuota(channel string) bool {
+	for name := range Covering(channel) {
+		if l.Quotas[name] != (Quota{}) {
+			return true
+		}
+	}
+	return false
 }
 
 // Release 0.3.0 changes a backlog limit without its reserve, so a reserve that is not below the limit is ignored.

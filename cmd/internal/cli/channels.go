@@ -48,6 +48,8 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 				return err
 			case s.json:
 				return s.object(raw)
+			case after.Paused && change == "resume":
+				s.println(after.Channel + " is still paused.")
 			case after.Paused:
 				s.println(after.Channel + " is paused. To resume: notifyq resume " + after.Channel)
 			default:

@@ -50,8 +50,7 @@ func Decode(row store.Policy) *Policy {
 
 // Covers reports whether channel is general or one of its subchannels, as PUSH.ios is of PUSH.
 func Covers(general, channel string) bool {
-	rest, ok := strings.CutPrefix(channel, general)
-	return ok && general != "" && (rest == "" || rest[0] == '.')
+	return store.Covers(general, channel)
 }
 
 // selects reports whether a rule for a channel applies to a job. A user's category and preferences cover subchannels, so its

@@ -65,7 +65,7 @@ func (w *window) waitForSlot() {
 }
 
 // keepSplitDigests makes a user's items wait instead of being dropped, if a change of address kept one of them out of the
-// previous digest.
+// previous digest. A worker of release 0.4.0 builds a digest for each address.
 func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) error {
 	var buckets []store.DigestBucket
 	byOldest := make(map[uuid.UUID]*window)
@@ -155,7 +155,7 @@ func (c Check) withinTenantQuotas(ctx context.Context, items []*gate.Job) ([]*ga
 
 func (c Check) quotaVerdict(ctx context.Context, j *gate.Job) (gate.Verdict, error) {
 	limits := c.Tenants.Of(j.Tenant)
-	if limits == nil || limits.Quotas[j.Channel] == (store.Quota{}) {
+	if limits == nil || !limits.HasQuota(j.Channel) {
 		return gate.Verdict{}, nil
 	}
 	requests := []tenant.Request{{Claimed: j.Claimed, Token: j.Token, Limits: limits, High: isHigh(j)}}

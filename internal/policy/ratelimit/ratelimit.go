@@ -64,8 +64,8 @@ const (
 	MaxRequests = 256
 )
 
-// Limit is one configured limit: each recipient gets at most Max deliveries in any span of length Window, in Channel or, if
-// that is empty, in all channels together. Only HIGH jobs may take the last Reserve of them.
+// Limit is one configured limit: each recipient gets at most Max deliveries in any span of length Window, in Channel and its
+// subchannels or, if that is empty, in all channels together. Only HIGH jobs may take the last Reserve of them.
 type Limit struct {
 	Max     int
 	Reserve int // less than Max
@@ -216,7 +216,7 @@ func (l *Limits) Applies(channel string) bool {
 	return slices.ContainsFunc(l.rules, func(r rule) bool { return r.counts(channel) })
 }
 
-func (r rule) counts(channel string) bool { return r.channel == "" || r.channel == channel }
+func (r rule) counts(channel string) bool { return r.channel == "" || store.Covers(r.channel, channel) }
 
 // Key hashes a tenant and recipient key into a short reservation key that contains no readable address.
 func (l *Limits) Key(tenant, recipientKey string) uuid.UUID {

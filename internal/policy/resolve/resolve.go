@@ -29,6 +29,8 @@ import (
 const (
 	// MaxTimeout limits one call of the hook.
 	MaxTimeout = 5 * time.Second
+	// maxTargets limits the calls that are not bounded by a claim.
+	maxTargets = 1000
 	// maxRunning bounds the calls of one priority, including those that ignored their context and were abandoned.
 	maxRunning = 256
 	// After a failure, jobs wait between one and three times retryAfter. That separates them from a job that fails its batch.
@@ -75,7 +77,6 @@ type Check struct {
 func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resolution {
 	call, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	results := make([]gate.Resolution, len(jobs))
 	policies, err := c.Categories.Policies(call, jobs)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -83,6 +84,14 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resol
 		}
 		return slices.Repeat([]gate.Resolution{{Verdict: c.wait(ctx, store.WaitsForPolicy)}}, len(jobs))
 	}
+	results := c.resolveJobs(ctx, call, jobs, policies)
+	c.joinBuckets(ctx, call, jobs, policies, results)
+	return results
+}
+
+// resolveJobs asks the hook about the jobs themselves. call is ctx with the hook's timeout.
+func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy) []gate.Resolution {
+	results := make([]gate.Resolution, len(jobs))
 	targets, positions := make([]Target, 0, len(jobs)), make([]int, 0, len(jobs))
 	for i, j := range jobs {
 		// The digest is resolved in place of its items. They need only the time zone, because they wait in quiet hours.
@@ -108,6 +117,96 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resol
 		}
 	}
 	return results
+}
+
+// joinBuckets moves a user's digest items to the current address, if some of them have another address than the claimed ones.
+// One bucket then has them all. The hook leaves a device's items where they are.
+func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy, results []gate.Resolution) {
+	items := map[store.DigestBucket][]int{} // by the bucket without its address
+	var claimed []Target
+	for i, j := range jobs {
+		if j.DigestWindow > 0 && results[i].Verdict.Action == gate.Pass {
+			key := anyAddress(j)
+			if items[key] = append(items[key], i); len(items[key]) == 1 {
+				claimed = append(claimed, newTarget(j, policies[i]))
+			}
+		}
+	}
+	delay := func(targets []Target, reason string) {
+		for i := range targets {
+			for _, n := range items[anyAddress(&targets[i].Job)] {
+				results[n] = gate.Resolution{Verdict: c.wait(ctx, reason), CallFailed: reason == store.WaitsForResolve}
+			}
+		}
+	}
+	failed := func(targets []Target, err error) bool {
+		if err != nil && ctx.Err() == nil {
+			c.Logger.Warn("worker.gate_failed", "jobs", len(targets), "error", store.Describe(err))
+		}
+		if err != nil {
+			delay(targets, store.WaitsForPolicy)
+		}
+		return err != nil
+	}
+	targets, err := c.withOtherAddresses(call, claimed)
+	if failed(claimed, err) {
+		return
+	}
+	for chunk := range slices.Chunk(targets, maxTargets) {
+		given := slices.Clone(chunk) // the hook may be abandoned
+		if err := c.call(call, given); err != nil {
+			if delay(targets, store.WaitsForResolve); ctx.Err() == nil {
+				c.logFailure(err, len(targets))
+			}
+			return
+		}
+		copy(chunk, given)
+	}
+	targets = slices.DeleteFunc(targets, func(t Target) bool { return t.Recipient == "" || t.Invalid != "" })
+	moves := make([]store.BucketMove, len(targets))
+	for i := range targets {
+		t := &targets[i]
+		moves[i] = store.BucketMove{From: bucketOf(&t.Job), Recipient: t.Recipient, RecipientKey: t.RecipientKey}
+		for _, n := range items[anyAddress(&t.Job)] {
+			if jobs[n].Recipient == t.Job.Recipient { // its next claim has the new address
+				results[n].Recipient, results[n].RecipientKey = t.Recipient, t.RecipientKey
+			}
+		}
+	}
+	if len(moves) > 0 {
+		failed(targets, c.Store.MoveBuckets(call, c.Pool, moves))
+	}
+}
+
+// withOtherAddresses returns a target for each address of the claimed items' digests, omitting those with only one address.
+func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) (targets []Target, err error) {
+	if len(claimed) == 0 {
+		return nil, nil
+	}
+	buckets := make([]store.DigestBucket, len(claimed))
+	for i := range claimed {
+		buckets[i] = bucketOf(&claimed[i].Job)
+	}
+	others, err := c.Store.OtherAddresses(ctx, c.Pool, buckets)
+	for i, item := range others {
+		t := claimed[item.Bucket]
+		if i == 0 || others[i-1].Bucket != item.Bucket {
+			targets = append(targets, t)
+		}
+		t.Job.ID, t.Job.IdempotencyKey, t.Job.Recipient, t.Job.RecipientKey = item.ID, item.IdempotencyKey, item.Recipient, item.RecipientKey
+		targets = append(targets, t)
+	}
+	return targets, err
+}
+
+func anyAddress(j *store.Claimed) store.DigestBucket {
+	return store.DigestBucket{Tenant: j.Tenant, User: j.User, Channel: j.Channel, Category: j.Category, Key: j.DigestKey}
+}
+
+func bucketOf(j *store.Claimed) store.DigestBucket {
+	b := anyAddress(j)
+	b.Recipient, b.RecipientKey = j.Recipient, j.RecipientKey
+	return b
 }
 
 func newTarget(j *store.Claimed, p *category.Policy) Target {

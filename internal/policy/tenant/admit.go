@@ -3,6 +3,7 @@ package tenant
 import (
 	"cmp"
 	"net/mail"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,12 +38,12 @@ func (r *Request) quotaKey() store.QuotaKey {
 
 // Metered reports whether a tenant's jobs on a channel need an admission.
 func Metered(l *store.TenantLimits, channel string) bool {
-	return l != nil && (l.Rate > 0 || l.Quotas[channel] != store.Quota{})
+	return l != nil && (l.Rate > 0 || l.HasQuota(channel))
 }
 
 // CountsCopies reports whether the admission of a tenant's jobs on a channel depends on their payloads.
 func CountsCopies(l *store.TenantLimits, channel string) bool {
-	return l != nil && l.CountCopies && l.Quotas[channel] != store.Quota{}
+	return l != nil && l.CountCopies && l.HasQuota(channel)
 }
 
 // Copies returns the number of a job's distinct cc and bcc addresses, other than its recipient.
@@ -69,43 +70,65 @@ func StateFor(requests ...Request) *store.TenantState {
 		if r.Limits.Rate > 0 {
 			state.Rates[r.Tenant] = &store.RateBucket{}
 		}
-		if limit := r.Limits.Quotas[r.Channel]; limit != (store.Quota{}) {
-			use := cmp.Or(state.Quotas[r.quotaKey()], &store.QuotaUse{Limit: limit, CountCopies: r.Limits.CountCopies})
-			use.Jobs, use.Copies = append(use.Jobs, r.ID), use.Copies+r.Copies
-			state.Quotas[r.quotaKey()] = use
+		for channel := range store.Covering(r.Channel) {
+			if key, limit := (store.QuotaKey{Tenant: r.Tenant, Channel: channel}), r.Limits.Quotas[channel]; limit != (store.Quota{}) {
+				use := cmp.Or(state.Quotas[key], &store.QuotaUse{Limit: limit, CountCopies: r.Limits.CountCopies})
+				use.Jobs, use.Copies = append(use.Jobs, r.ID), use.Copies+r.Copies
+				state.Quotas[key] = use
+			}
 		}
 	}
 	return state
 }
 
+// quotasOf returns the keys of the quotas in state that cover a tenant's channel, the most general one first.
+func quotasOf(state *store.TenantState, of store.QuotaKey) (keys []store.QuotaKey) {
+	for channel := range store.Covering(of.Channel) {
+		if key := (store.QuotaKey{Tenant: of.Tenant, Channel: channel}); state.Quotas[key] != nil {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
 // Decide admits or refuses each request, and updates the rate buckets in state. Requests must be ordered by priority, with
-// the early ones last. A job uses both its rate and its quota, or neither.
+// the early ones last. A job uses its rate and all its quotas, or none of them.
 func Decide(state *store.TenantState, requests []Request, random float64) (changes store.QuotaChanges) {
 	buckets, quotas := map[string]*bucket{}, map[store.QuotaKey]*quota{}
+	var covering []*quota
 	for i := range requests {
 		r := &requests[i]
-		key := r.quotaKey()
 		if r.Limits.Rate > 0 && buckets[r.Tenant] == nil {
 			buckets[r.Tenant] = newBucket(state.Rates[r.Tenant], r.Limits.Rate, state.Now)
 		}
-		if use := state.Quotas[key]; use != nil && quotas[key] == nil {
-			quotas[key] = newQuota(use, state.Now, &changes)
+		if i == 0 || r.quotaKey() != requests[i-1].quotaKey() {
+			covering = covering[:0]
+			for n, key := range quotasOf(state, r.quotaKey()) {
+				if quotas[key] == nil {
+					writes := &changes
+					if n > 0 { // the most general quota has the same reservations, and each must be written once
+						writes = &store.QuotaChanges{}
+					}
+					quotas[key] = newQuota(state.Quotas[key], state.Now, writes)
+				}
+				covering = append(covering, quotas[key])
+			}
 		}
-		if b, q := buckets[r.Tenant], quotas[key]; r.Early && (b != nil && !b.ample() || q != nil && !q.ample) {
+		if b := buckets[r.Tenant]; r.Early && (b != nil && !b.ample() || slices.ContainsFunc(covering, func(q *quota) bool { return !q.ample })) {
 			r.RetryAt = state.Now
 		} else {
-			r.decide(b, q, random)
+			r.decide(b, covering, random)
 		}
 	}
 	for _, q := range quotas {
-		q.promote()
+		q.promote(&changes)
 		q.markIdle()
 	}
 	return changes
 }
 
-func (r *Request) decide(b *bucket, q *quota, random float64) {
-	if q != nil {
+func (r *Request) decide(b *bucket, quotas []*quota, random float64) {
+	for _, q := range quotas {
 		if r.RetryAt, r.WaitsFor = q.postpone(r); r.WaitsFor != "" {
 			return
 		}
@@ -117,7 +140,9 @@ func (r *Request) decide(b *bucket, q *quota, random float64) {
 	if b != nil {
 		r.RetryAt = b.take(r.High, random)
 	}
-	if q != nil && r.RetryAt.IsZero() {
-		q.reserve(r)
+	if r.RetryAt.IsZero() {
+		for _, q := range quotas {
+			q.reserve(r)
+		}
 	}
 }

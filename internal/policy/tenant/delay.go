@@ -12,8 +12,9 @@ import (
 
 // Delay describes how a tenant's limits delay a job.
 type Delay struct {
-	Quota     *Period   // the period that is full, or nil
-	RateUntil time.Time // the earliest time at which the rate allows the job; zero if it does now
+	Quota        *Period   // the period that is full, or nil
+	QuotaChannel string    // the channel of that quota
+	RateUntil    time.Time // the earliest time at which the rate allows the job; zero if it does now
 }
 
 // JobDelay returns the delay of a pending job that has the given number of its tenant's jobs ahead of it.
@@ -26,8 +27,11 @@ func JobDelay(ctx context.Context, s *store.Store, pool *pgxpool.Pool, l *store.
 	if err := s.ReadTenantState(ctx, pool, state); err != nil {
 		return d, err
 	}
-	if use := state.Quotas[r.quotaKey()]; use != nil {
-		d.Quota = newQuota(use, state.Now, &store.QuotaChanges{}).full(job.ID, job.Priority == store.HighPriority)
+	for _, key := range quotasOf(state, r.quotaKey()) {
+		p := newQuota(state.Quotas[key], state.Now, &store.QuotaChanges{}).full(job.ID, job.Priority == store.HighPriority)
+		if p != nil && (d.Quota == nil || p.End.After(d.Quota.End)) {
+			d.Quota, d.QuotaChannel = p, key.Channel
+		}
 	}
 	if stored := state.Rates[l.Tenant]; stored != nil {
 		b := newBucket(stored, l.Rate, state.Now)

@@ -14,7 +14,8 @@ import (
 type Wait struct {
 	Tenant, Channel string
 	Paused, Quota   bool
-	ReserveLeft     bool // the quota still has room for HIGH jobs
+	QuotaChannel    string // the channel of the full quota
+	ReserveLeft     bool   // the quota still has room for HIGH jobs
 	For             time.Duration
 }
 
@@ -49,16 +50,17 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, flows
 		overQuota[full] = true
 	}
 	for i, f := range flows {
-		key := store.QuotaKey{Tenant: f.Tenant, Channel: f.Channel}
-		use, full := state.Quotas[key], overQuota[store.FullQuota{QuotaKey: key, High: f.Priority == store.HighPriority}]
-		if paused[f.Tenant] || overRate[f.Tenant] || full {
-			waits = append(waits, Wait{
-				Tenant: f.Tenant, Channel: f.Channel, Paused: paused[f.Tenant], Quota: full, For: f.Lag,
-				ReserveLeft: full && use.Limit.Reserve > 0 && !overQuota[store.FullQuota{QuotaKey: key, High: true}],
-			})
-			flows[i].Lag = 0
-		} else if use != nil {
-			flows[i].Lag = min(f.Lag, sinceReset(use.Limit, state.Now))
+		w := Wait{Tenant: f.Tenant, Channel: f.Channel, Paused: paused[f.Tenant], For: f.Lag}
+		for _, key := range quotasOf(state, store.QuotaKey{Tenant: f.Tenant, Channel: f.Channel}) {
+			limit := state.Quotas[key].Limit
+			if overQuota[store.FullQuota{QuotaKey: key, High: f.Priority == store.HighPriority}] && (!w.Quota || w.ReserveLeft) {
+				w.Quota, w.QuotaChannel = true, key.Channel
+				w.ReserveLeft = limit.Reserve > 0 && !overQuota[store.FullQuota{QuotaKey: key, High: true}]
+			}
+			flows[i].Lag = min(flows[i].Lag, sinceReset(limit, state.Now))
+		}
+		if w.Paused || w.Quota || overRate[f.Tenant] {
+			waits, flows[i].Lag = append(waits, w), 0
 		}
 	}
 	return waits, nil

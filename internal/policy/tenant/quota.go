@@ -207,7 +207,7 @@ func (q *quota) awaitsRetry(r *store.QuotaReservation) bool {
 
 // promote moves the due jobs that hold reservations ahead of the refused jobs, which would otherwise block them until the
 // period ends.
-func (q *quota) promote() {
+func (q *quota) promote(changes *store.QuotaChanges) {
 	if q.refused.IsZero() {
 		return
 	}
@@ -218,6 +218,6 @@ func (q *quota) promote() {
 		}
 	}
 	if len(p.Jobs) > 0 {
-		q.changes.Promote = append(q.changes.Promote, p)
+		changes.Promote = append(changes.Promote, p)
 	}
 }

@@ -36,6 +36,30 @@ func onlyUnsentJobsMove(l *ledger, fail failFunc) {
 	}
 }
 
+// A user's digest takes every item that was waiting when its run began, whichever address it was stored with.
+func addressesDoNotSplitDigests(l *ledger, fail failFunc) {
+	digests := filter(l.jobs, func(j *job) bool { return j.isDigest() && j.has("user") && j.channel() != "PUSH" })
+	for _, first := range digests {
+		r := l.runs[l.runAt(first.CreatedAt)]
+		contact := r.settings[0].contacts(first.user(), first.channel())
+		if contact == nil || !r.always(func(s settings) bool {
+			return slices.Equal(s.contacts(first.user(), first.channel()), contact) && !s.forbidsChannel(first.user(), first.Category, first.channel())
+		}) {
+			continue
+		}
+		for _, later := range digests {
+			if later.user() != first.user() || later.Channel != first.Channel || later.Category != first.Category || !later.CreatedAt.After(first.CreatedAt) {
+				continue
+			}
+			for _, req := range later.requests {
+				if item := req.jobs[0]; item.ScheduledAt.Before(r.start.at) && req.begin.seq < r.start.seq && item.Group == "" && item.LastRedrivenAt.IsZero() {
+					fail("%v left out %s", first, req.key)
+				}
+			}
+		}
+	}
+}
+
 // Nothing is sent against a preference, and a job that one has cancelled starts no fallback.
 func preferencesHold(l *ledger, fail failFunc) {
 	for _, c := range l.callsToUsers() {

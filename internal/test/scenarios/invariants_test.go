@@ -36,6 +36,7 @@ var invariants = []struct {
 	{"senders", callsCarryTheirTenantsSenders},
 	{"opt-out", optOutsBlockFallbacks},
 	{"digest", digestsCarryTheirItems},
+	{"one-digest", addressesDoNotSplitDigests},
 	{"contact", callsGoToCurrentContacts},
 	{"zone", callsHaveTheirUsersZone},
 	{"move", onlyUnsentJobsMove},

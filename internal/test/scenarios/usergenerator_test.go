@@ -45,6 +45,13 @@ var userSteps = []feature{
 		g.notify(userOf(n), n.text("category"), "")
 		return g.markItem(g.sent[len(g.sent)-1]) + "\n" + g.maybe(g.put(userOf(n)))
 	},
+	func(g *generator) string { // a new address within a digest's window
+		n := g.notice("digest")
+		g.notify(userOf(n), n.text("category"), "")
+		g.add(g.put(userOf(n)))
+		g.notify(userOf(n), n.text("category"), "")
+		return ""
+	},
 	func(g *generator) string {
 		n := g.notice("group")
 		g.notify(userOf(n), n.text("category"), "group="+cmp.Or(n.text("group"), groups[0])+" replace")

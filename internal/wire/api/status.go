@@ -45,6 +45,7 @@ type ChannelState struct {
 	PausedAt         Time     `json:"pausedAt" nullable:"true"`
 	PausedBy         Text     `json:"pausedBy"`
 	Reason           Text     `json:"reason" doc:"The reason given for pausing the channel"`
+	PausedWith       string   `json:"pausedWith,omitempty" doc:"The more general channel whose pause this is, such as PUSH for PUSH.ios"`
 	DoubtedAt        Time     `json:"doubtedAt" nullable:"true" doc:"When a circuit opened, if no call on the channel has succeeded since. GET /holds lists all open circuits"`
 	NextTryAt        Time     `json:"nextTryAt" nullable:"true" doc:"When a worker will next probe the provider"`
 	Workers          int      `json:"workers" minimum:"0" doc:"Number of running workers that serve the channel"`
