@@ -31,6 +31,8 @@ type endpoint struct {
 	anyTenant bool
 	// transfer marks an import or export, which streams rows and may take minutes.
 	transfer bool
+	// slow gives a change that cannot be split the timeout of a transfer.
+	slow bool
 	// healthCheck reports every timeout as database_unavailable, which `notifyq check` treats as CRITICAL.
 	healthCheck bool
 	// grouped marks calls that the client batches, so they need no connection slot.
@@ -137,7 +139,7 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *endpoint
 		return nil, a.waitError(ctx, served, e.healthCheck, err)
 	}
 	defer q.releaseSlot()
-	if e.transfer {
+	if e.transfer || e.slow {
 		ctx, cancel = context.WithTimeout(r.Context(), transferTimeout)
 		defer cancel()
 		c.response = w

@@ -55,6 +55,7 @@ func (a *apiHandler) endpointOf(r *route.Route) endpoint {
 			return reply{body: body}, err
 		},
 	}
+	e.slow = r.Slow
 	for _, p := range r.Query {
 		e.query = append(e.query, parameter{p.Name, p.Doc, p.Schema})
 	}

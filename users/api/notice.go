@@ -30,7 +30,7 @@ func (s server) noticeRoutes() []route.Route {
 		Op: operation("retract-notices", http.MethodPost, "/notices/retract", "Retract a notice or a group's notices",
 			"Removes the inbox items, cancels the jobs and takes them out of unsent digests. Later requests with their idempotency keys "+
 				"store nothing. Give either idempotencyKey or group. If nothing is found, the response has a warning."),
-		Scope: string(httpapi.ScopeSchedule), Serve: s.retract, Body: retraction{}, Example: `{"idempotencyKey": "comment-17"}`,
+		Scope: string(httpapi.ScopeSchedule), Serve: s.retract, Slow: true, Body: retraction{}, Example: `{"idempotencyKey": "comment-17"}`,
 		Response: retracted{}, Returns: "What was retracted", Problems: []int{http.StatusConflict},
 	}, {
 		Op: operation("set-category", http.MethodPut, path, "Declare or replace a category",

@@ -47,6 +47,8 @@ type Route struct {
 	AllTenants bool
 	// Warns adds the library's warnings to the response, as for an operator action.
 	Warns bool
+	// Slow lets Serve take as long as an import, because its work has no bound and is one transaction.
+	Slow bool
 
 	// Handler serves end users, and does its own authentication, validation and limiting. The other fields only document it.
 	Handler http.Handler
