@@ -165,15 +165,26 @@ func read(_ http.Header, body []byte) (id, code string) {
 	var found struct {
 		Name  string
 		Error struct {
-			Status  string
-			Details []struct{ ErrorCode, Reason string }
+			Status, Message string
+			Details         []struct {
+				ErrorCode, Reason string
+				FieldViolations   []struct{ Field string }
+			}
 		}
 	}
 	_ = json.Unmarshal(body, &found)
+	// INVALID_ARGUMENT is also the code of a bad payload, and not every response names the field.
+	blamesToken := found.Error.Message == "The registration token is not a valid FCM registration token"
 	for _, detail := range found.Error.Details {
 		if slices.Contains(projectReasons, detail.Reason) || slices.Contains(appleReasons, detail.Reason) {
 			return "", detail.Reason
 		}
+		for _, violation := range detail.FieldViolations {
+			blamesToken = blamesToken || violation.Field == "message.token"
+		}
+	}
+	if blamesToken && found.Error.Status == "INVALID_ARGUMENT" {
+		return "", malformedToken
 	}
 	for _, detail := range found.Error.Details {
 		if detail.ErrorCode != "" {

@@ -88,6 +88,10 @@ func failed(status, code string) string {
 		notifyqtest.Canary, status, code)
 }
 
+func violates(field string) string {
+	return `{"error":{"status":"INVALID_ARGUMENT","details":[{"errorCode":"INVALID_ARGUMENT"},{"fieldViolations":[{"field":"` + field + `"}]}]}}`
+}
+
 func TestContract(t *testing.T) {
 	t.Parallel()
 	notifyqtest.TestProvider(t, notifyqtest.HTTPService{
@@ -127,6 +131,13 @@ func TestResponses(t *testing.T) {
 			Outcome: vendorapi.Throttled, Want: "429 Too Many Requests: QUOTA_EXCEEDED",
 		},
 		{Status: 400, Body: failed("INVALID_ARGUMENT", "INVALID_ARGUMENT"), Outcome: vendorapi.Permanent, Want: "400 Bad Request: INVALID_ARGUMENT"},
+		{
+			Status: 400, Body: `{"error":{"status":"INVALID_ARGUMENT","message":"The registration token is not a valid FCM registration token"}}`,
+			Outcome: vendorapi.Permanent, Suppress: "invalid",
+			Want: "400 Bad Request: INVALID_ARGUMENT.Token: The registration token is not a valid FCM registration token",
+		},
+		{Status: 400, Body: violates("message.token"), Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "400 Bad Request: INVALID_ARGUMENT.Token"},
+		{Status: 400, Body: violates("message.data[0].value"), Outcome: vendorapi.Permanent, Want: "400 Bad Request: INVALID_ARGUMENT"},
 		{Status: 500, Body: failed("INTERNAL", "INTERNAL"), Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error: INTERNAL"},
 		{Status: 503, Body: failed("UNAVAILABLE", "UNAVAILABLE"), Outcome: vendorapi.ServerError, Want: "503 Service Unavailable: UNAVAILABLE"},
 		{Status: 600, Outcome: vendorapi.Ambiguous, Want: "600"},

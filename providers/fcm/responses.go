@@ -10,6 +10,8 @@ import (
 const (
 	errorCodes = "[error codes](https://firebase.google.com/docs/reference/fcm/rest/v1/ErrorCode)"
 	quotas     = "[quotas](https://firebase.google.com/docs/cloud-messaging/throttling-and-quotas)"
+	// malformedToken is an INVALID_ARGUMENT that blames the token.
+	malformedToken = "INVALID_ARGUMENT.Token"
 )
 
 // These reasons appear in the details of a general error, such as INVALID_ARGUMENT, and show that a setting is at fault.
@@ -27,6 +29,10 @@ var responses = vendorapi.Responses{
 	{
 		Status: "404", Codes: "UNREGISTERED", Outcome: vendorapi.Permanent, Why: "the app was uninstalled; delete the token", Source: errorCodes,
 		Suppress: vendorapi.Suppress{"UNREGISTERED": notifyq.SuppressionInvalid},
+	},
+	{
+		Status: "400", Codes: malformedToken, Outcome: vendorapi.Permanent, Why: "the token is malformed; delete it", Source: errorCodes,
+		Suppress: vendorapi.Suppress{malformedToken: notifyq.SuppressionInvalid},
 	},
 	{
 		Status: "403", Codes: "SENDER_ID_MISMATCH", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient,
