@@ -13,7 +13,11 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-const maxDevices = 20
+const (
+	maxDevices = 20
+	// deadDeviceKept is how long a dead device can be restored.
+	deadDeviceKept = 7 * day
+)
 
 // Device is an app installation or browser that receives push notifications.
 type Device struct {
@@ -71,6 +75,25 @@ const (
 	sameTokenSQL = `c.canonical = $3 and c.tenant || '' = $1 and ` + isDeviceSQL + `
    and split_part(c.channel, '.', 1) = split_part($2::text, '.', 1)`
 
+	// A dead device is only hidden at first, so removing its suppression in any way restores it. So does registering it again.
+	isDeadSQL = `(suppression_id is not null
+       and exists (select from @suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))`
+
+	// It skips a locked row, whose holder is registering or removing the device at the same time.
+	renewDeviceSQL = `
+with same as materialized (
+    select from @user_contacts c
+     where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4
+       and ` + isDeviceSQL + ` and c.removed_at is null and c.address = $5 and coalesce(c.subscription, '') = $6
+), free as materialized (
+    select from @user_contacts c
+     where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and exists (select from same) for update skip locked
+), renewed as (
+    update @user_contacts c set registered_at = statement_timestamp()
+     where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and c.removed_at is null and exists (select from free)
+)
+select true from same`
+
 	lastOwnerSQL = `
 select u.id, c.address
   from (select c.ref, c.address from @user_contacts c where ` + sameTokenSQL + ` order by c.registered_at desc limit 1) c
@@ -93,7 +116,7 @@ delete from @category_usage u using jobs where u.job_id = any(array[jobs.id])`
 	dropOldestDevicesSQL = `
 with old as materialized (
     select c.channel, c.canonical from (select * from @user_contacts c where c.tenant = $1 and c.ref = $2::uuid offset 0) c
-     where c.device and c.removed_at is null order by c.registered_at desc offset $3
+     where c.device and c.removed_at is null order by ` + isDeadSQL + `, c.registered_at desc offset $3
 )
 update @user_contacts c set removed_at = statement_timestamp(), subscription = null from old
  where c.tenant = $1 and c.ref = $2::uuid and c.channel = any(array[old.channel]) and c.canonical = any(array[old.canonical])`
@@ -120,10 +143,17 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 		if err != nil {
 			return err
 		}
+		ref, unchanged := locked.String(), false
+		args := []any{c.tenant, ref, string(device.channel), device.canonical, device.address, device.subscription}
+		if err := c.query(ctx, q, renewDeviceSQL, args, []any{&unchanged}, nil); err != nil {
+			return err
+		}
+		if unchanged {
+			return c.unsuppressToken(ctx, q, &device, false)
+		}
 		if err := c.releaseToken(ctx, q, id, &device); err != nil {
 			return err
 		}
-		ref := locked.String()
 		var row columns
 		row.add(ref, string(device.channel), device.canonical, device.address, device.subscription)
 		if err := c.exec(ctx, q, addContactsSQL, row.args(c.tenant, true)...); err != nil {
@@ -149,11 +179,19 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 	if err := c.exec(ctx, q, releaseTokenSQL, token...); err != nil {
 		return err
 	}
+	changesOwner := owner != "" && owner != id
+	if err := c.unsuppressToken(ctx, q, device, changesOwner); err != nil || !changesOwner {
+		return err
+	}
+	return c.exec(ctx, q, freeSlotsSQL, c.tenant, owner, address)
+}
+
+// unsuppressToken removes the entries that a registration outdates.
+func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *contact, changesOwner bool) error {
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, []string{device.canonical})
 	if err != nil {
 		return err
 	}
-	changesOwner := owner != "" && owner != id
 	for _, e := range entries[device.canonical] {
 		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: e.ID}}
 		switch {
@@ -168,10 +206,7 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 			return err
 		}
 	}
-	if !changesOwner {
-		return nil
-	}
-	return c.exec(ctx, q, freeSlotsSQL, c.tenant, owner, address)
+	return nil
 }
 
 // isOfToken reports whether an entry of a token belongs to the tenant and to the channel's family, as in sameTokenSQL.
@@ -257,18 +292,35 @@ func (c *Client) Devices(ctx context.Context, id string) (devices []Device, err 
 }
 
 // A device that was registered after its entry is alive, even if the entry is for all tenants and so was not removed.
-const removeDeadDevicesSQL = `
+const hideDeadDevicesSQL = `
 with walk as materialized (
     select s.id, s.created_at, s.reason, s.tenant, s.channel, s.address from @suppressions s
      where s.channel <> '' and (s.created_at, s.id) > ($1::timestamptz, $2::uuid) order by s.created_at, s.id limit $3
 ), dead as (
-    update @user_contacts c set removed_at = statement_timestamp(), subscription = null from walk
-     where walk.reason = 'invalid' and c.channel = any(array[walk.channel]) and c.canonical = any(array[walk.address])
+    update @user_contacts c set suppression_id = walk.id, dead_at = statement_timestamp() from walk
+     where walk.reason = 'invalid' and c.channel || '' = walk.channel and c.canonical = any(array[walk.address])
        and ` + isDeviceSQL + ` and c.removed_at is null and coalesce(walk.tenant, c.tenant) = c.tenant and c.registered_at < walk.created_at
+       and (c.dead_at < walk.created_at or not ` + isDeadSQL + `)
 )
 select count(*) over (), walk.created_at, walk.id from walk order by walk.created_at desc, walk.id desc limit 1`
 
-// removeDeadDevices removes, in all tenants, the devices that a provider has reported as invalid. Run calls it about once a minute.
+const removeDeadDevicesSQL = `
+with old as materialized (
+    select c.tenant, c.ref, c.channel, c.canonical, case when ` + isDeadSQL + ` then statement_timestamp() end as removed_at
+      from @user_contacts c where c.dead_at < statement_timestamp() - $1::bigint * interval '1 microsecond'
+     order by c.dead_at limit $2 for update skip locked
+), done as (
+    update @user_contacts c
+       set suppression_id = null, dead_at = null, removed_at = coalesce(c.removed_at, old.removed_at),
+           subscription = case when old.removed_at is null then c.subscription end
+      from old
+     where c.tenant = any(array[old.tenant]) and c.ref = any(array[old.ref]) and c.channel = any(array[old.channel])
+       and c.canonical = any(array[old.canonical])
+)
+select count(*) from old`
+
+// removeDeadDevices hides, in all tenants, the devices that a provider has reported as invalid, and removes those that have
+// been dead for deadDeviceKept. Run calls it about once a minute.
 //
 // The first call reads a week of suppressions. Later calls start an hour before the previous one, because a report may be
 // recorded some time after the date that it gives its entry.
@@ -281,14 +333,22 @@ func (c *Client) removeDeadDevices(ctx context.Context) error {
 	}
 	for read := batch; read == batch; {
 		args := []any{at, id.String(), batch}
-		err := c.atomically(ctx, "remove dead devices", func(q store.Querier) error {
+		err := c.atomically(ctx, "hide dead devices", func(q store.Querier) error {
 			read = 0
-			return c.query(ctx, q, removeDeadDevicesSQL, args, []any{&read, &at, &id}, nil)
+			return c.query(ctx, q, hideDeadDevicesSQL, args, []any{&read, &at, &id}, nil)
 		})
 		if err != nil {
 			return err
 		}
 	}
 	c.sweptAt.Store(&started)
+	for read := batch; read == batch; {
+		err := c.atomically(ctx, "remove dead devices", func(q store.Querier) error {
+			return c.query(ctx, q, removeDeadDevicesSQL, []any{deadDeviceKept.Microseconds(), batch}, []any{&read}, nil)
+		})
+		if err != nil {
+			return err
+		}
+	}
 	return nil
 }

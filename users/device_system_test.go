@@ -1,12 +1,14 @@
 package users_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -155,6 +157,104 @@ func TestSystemDeadTokensAreRemoved(t *testing.T) {
 	require.NoError(t, a.RemoveDeadDevices(t.Context()))
 	acme.notify(news("b", "ann"))
 	require.Equal(t, []string{"dead [b]", "refused [b]"}, a.run(0))
+}
+
+func TestSystemRemovingASuppressionRestoresItsDevice(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: push}), t.Context()
+	a.put(person("ann"), person("ben"), person("cy"))
+	browser := users.Device{Channel: "PUSH.web", Token: endpoint, Subscription: subscription}
+	require.NoError(t, a.AddDevice(ctx, "ann", browser))
+	for _, token := range []string{"signed-out", "erased", "taken"} {
+		a.addDevice("ann", token)
+	}
+	a.addDevice("cy", "pushed-out")
+	dieFor := func(key string, outage time.Duration) {
+		a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
+			return notifyq.Receipt{}, notifyq.Suppress(errors.New("404"), notifyq.SuppressionInvalid)
+		}
+		a.notify(news(key, "ann", "cy"))
+		a.run(0)
+		a.provider.Answer = nil
+		require.NoError(t, a.RemoveDeadDevices(ctx))
+		require.Empty(t, a.tokens("ann"))
+		a.run(outage)
+		require.NoError(t, a.RemoveDeadDevices(ctx))
+	}
+	undo := func() {
+		_, err := a.queue.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Reason: notifyq.SuppressionInvalid, Since: time.Now().AddDate(0, -1, 0)}, op)
+		require.NoError(t, err)
+	}
+
+	dieFor("first", 6*24*time.Hour)
+	require.NoError(t, a.RemoveDevice(ctx, "ann", users.Device{Channel: push, Token: "signed-out"}))
+	_, err := a.queue.Erase(ctx, notifyq.EraseParams{Recipient: "erased", Operation: op})
+	require.NoError(t, err)
+	a.addDevice("ben", "taken")
+	for _, token := range names("t", 20) {
+		a.addDevice("cy", token)
+	}
+	undo()
+	devices, err := a.Devices(ctx, "ann")
+	require.NoError(t, err)
+	require.Equal(t, []users.Device{browser}, devices)
+	require.NotContains(t, a.tokens("cy"), "pushed-out")
+
+	dieFor("second", 6*24*time.Hour) // it has a week of its own
+	undo()
+	a.notify(news("a", "ann"))
+	require.Equal(t, []string{endpoint + " [a]"}, a.run(2*24*time.Hour))
+	require.NoError(t, a.RemoveDeadDevices(ctx))
+	require.Len(t, a.tokens("ann"), 1)
+
+	dieFor("third", 8*24*time.Hour)
+	require.Zero(t, a.count("user_contacts where subscription is not null or dead_at is not null"))
+	undo()
+	require.Empty(t, a.tokens("ann"))
+}
+
+// diedAt is an error with a time, like a 410 from APNs.
+type diedAt time.Time
+
+func (diedAt) Error() string             { return "unregistered" }
+func (d diedAt) InvalidSince() time.Time { return time.Time(d) }
+
+func TestSystemADeathCountsOnlyAfterTheLastRegistration(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: push})
+	a.put(person("ann"))
+	a.addDevice("ann", "gone")
+	a.addDevice("ann", "reinstalled")
+	a.run(30 * 24 * time.Hour)
+	a.addDevice("ann", "reinstalled")
+	a.provider.Answer = func(notifyq.Delivery) (notifyq.Receipt, error) {
+		return notifyq.Receipt{}, notifyq.Suppress(diedAt(time.Now().AddDate(0, 0, -20)), notifyq.SuppressionInvalid)
+	}
+	a.notify(news("a", "ann"))
+	a.run(0)
+	require.NoError(t, a.RemoveDeadDevices(t.Context()))
+	require.Equal(t, []string{"reinstalled"}, a.tokens("ann"))
+	a.notify(news("b", "ann"))
+	require.Equal(t, []string{"reinstalled [b]"}, a.run(0))
+}
+
+func TestSystemAnUnchangedDeviceWaitsForNobody(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	a.put(person("ann"))
+	a.addDevice("ann", "phone")
+	a.addDevice("ann", "tablet")
+	one, two := a.begin(), a.begin()
+	for i, token := range []string{"tablet", "phone", "phone", "tablet"} { // in opposite orders
+		require.NoError(t, a.In([]pgx.Tx{one, two}[i%2]).AddDevice(ctx, "ann", users.Device{Channel: push, Token: token}))
+	}
+	var locks int
+	require.NoError(t, one.QueryRow(ctx, `select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()`).Scan(&locks))
+	require.Zero(t, locks)
+	require.NoError(t, errors.Join(one.Commit(ctx), two.Commit(ctx)))
+	require.Equal(t, []string{"phone", "tablet"}, a.tokens("ann"))
 }
 
 func TestSystemTwentyDevicesShareOneFallback(t *testing.T) {

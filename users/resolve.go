@@ -160,7 +160,7 @@ func keepSubscription(d *notifyq.Delivery) {
 const resolveSQL = `
 select t.n, u.ref, u.secret, u.erasing, u.time_zone,
        case when not exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.channel = t.channel
-                                and k.canonical = t.canonical and k.removed_at is null offset 0) then
+                                and k.canonical = t.canonical and k.removed_at is null and not ` + isDeadSQL + ` offset 0) then
            (select coalesce(case when not coalesce(bool_or(k.device) filter (where k.canonical = t.canonical), bool_or(k.device))
                                  then max(k.address) filter (where not k.device and k.removed_at is null) end, '')
               from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.channel = t.channel) end,

@@ -355,7 +355,7 @@ select u.name, u.locale, u.time_zone, ` + contactsSQL + ` from @users u where u.
 
 // contactsSQL lists the current contacts of the user u, newest first, for parseContacts.
 const contactsSQL = `array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))
-               from @user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null
+               from @user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not ` + isDeadSQL + `
               order by c.registered_at desc, c.channel)`
 
 func parseContacts(lines []string) []contact {

@@ -21,12 +21,15 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	require.NoError(t, p.pool.QueryRow(t.Context(), p.store.expand(`select tenant from @notifications where id = $1`), ids[0]).Scan(&tenant))
 
 	sql, scheduled := p.store.sql, []string{"user_notices_scheduled_group", "user_notices_pkey"}
+	deaths := deathColumns.args([]Suppression{{Tenant: tenant, Channel: "PUSH", Address: "a", CreatedAt: lastTime}})
 	plans := map[string]planned{
 		"lock":           {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
 		"erase contacts": {sql: sql(eraseContactsSQL), args: []any{[]string{"a"}, tenant}, reads: []string{"user_contacts_address"}},
 		"is notice":      {sql: sql(isNoticeSQL), args: []any{tenant, "a"}, reads: []string{"user_notices_key"}},
 		"drop items":     {sql: sql(dropScheduledSQL), args: []any{tenant, "g", ""}, reads: scheduled},
 		"drop all items": {sql: sql(dropScheduledInAllTenantsSQL), args: []any{AllTenants, "g", ""}, reads: scheduled},
+		"revived":        {sql: sql(revivedDevicesSQL), args: deaths, reads: []string{"user_contacts_address"}},
+		"hide devices":   {sql: sql(hideDevicesSQL), args: deaths, reads: []string{"user_contacts_address"}},
 		"user stored":    {sql: sql(userStoredSQL), args: []any{tenant, "a"}, reads: []string{"users_pkey"}},
 		"address owners": {sql: sql(addressOwnersSQL), args: []any{[]string{"a"}, tenant, false}, reads: []string{"user_contacts_address"}},
 		"purges":         {sql: sql(purgesSQL), args: []any{[]string{tenant}}, reads: []string{"tenant_purges_pkey"}},

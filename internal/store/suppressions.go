@@ -159,6 +159,9 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 	if err != nil {
 		return 0, err
 	}
+	if err := s.hideLongDeadDevices(ctx, q, added); err != nil {
+		return 0, err
+	}
 	slices.SortFunc(added, bySuppressionID)
 	repeated := slices.DeleteFunc(entries, func(e Suppression) bool {
 		_, isNew := slices.BinarySearchFunc(added, e, bySuppressionID)
@@ -189,8 +192,12 @@ update @suppressions s
 func (s *Store) RecordSuppressions(ctx context.Context, pool *pgxpool.Pool, entries []Suppression) error {
 	return InTx(ctx, pool, func(q Querier) error {
 		_, err := q.Exec(ctx, recordingSQL)
+		if err != nil {
+			return err
+		}
+		current, err := s.withoutRevivedDevices(ctx, q, entries)
 		if err == nil {
-			_, err = s.AddSuppressions(ctx, q, entries)
+			_, err = s.AddSuppressions(ctx, q, current)
 		}
 		return err
 	})
