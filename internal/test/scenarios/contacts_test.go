@@ -38,7 +38,9 @@ func onlyUnsentJobsMove(l *ledger, fail failFunc) {
 
 // A user's digest takes every item that was waiting when its run began, whichever address it was stored with.
 func addressesDoNotSplitDigests(l *ledger, fail failFunc) {
-	digests := filter(l.jobs, func(j *job) bool { return j.isDigest() && j.has("user") && j.channel() != "PUSH" })
+	digests := filter(l.jobs, func(j *job) bool { // the items of an unreachable user have no address to move to
+		return j.isDigest() && j.has("user") && j.channel() != "PUSH" && j.Reason != notifyq.ReasonUnreachable
+	})
 	for _, first := range digests {
 		r := l.runs[l.runAt(first.CreatedAt)]
 		contact := r.settings[0].contacts(first.user(), first.channel())
