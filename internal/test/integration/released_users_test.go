@@ -184,6 +184,7 @@ func (f *releasedFeatures) readInboxes() {
 	require.Len(f.t, items, len(want))
 	for i, item := range want {
 		item.ID, item.CreatedAt, item.Title, item.URL = items[i].ID, items[i].CreatedAt, "Zoë", "https://tracker.example.test/7"
+		item.Key = item.Body // the fixture prints it
 		assert.Equal(f.t, item, items[i])
 	}
 }
