@@ -58,7 +58,8 @@ type ClientConfig struct {
 	// Payloads holds an optional payload validator for each channel, such as ses.Check or twilio.Check. If validation
 	// fails, Schedule stores nothing and returns an *InvalidError; other error types are converted to one for the
 	// Payload field. Repeating an already stored request still returns its job. Without a validator, a job with an
-	// invalid payload fails at delivery time. A subchannel without an entry, such as PUSH.ios, uses that of PUSH. An entry may be nil.
+	// invalid payload fails at delivery time. A user's job on a subchannel without an entry, such as PUSH.ios, uses
+	// that of PUSH. An entry may be nil.
 	Payloads map[Channel]func(payload json.RawMessage) error
 	// Recipients holds an optional function for each channel that validates a normalized recipient and returns it in
 	// the form that the provider requires, such as recipients.Email or recipients.E164. The result is stored and

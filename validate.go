@@ -297,20 +297,10 @@ func (c *Client) convertRecipient(channel Channel, recipient string) (string, er
 	return converted, nil
 }
 
-// nearestEntry returns the most specific channel that covers channel and is a key of m, or "".
-func nearestEntry[V any](m map[Channel]V, channel Channel) (nearest Channel) {
-	for name := range store.Covering(string(channel)) {
-		if _, ok := m[Channel(name)]; ok {
-			nearest = Channel(name)
-		}
-	}
-	return nearest
-}
-
 // warnOfUnusedConversion warns once for each entry of Recipients that misses a subchannel. Applying the entry would be wrong:
 // each provider has its own kind of address, and stored suppressions have the unconverted form.
 func (c *Client) warnOfUnusedConversion(channel Channel) {
-	general := nearestEntry(c.cfg.Recipients, channel)
+	general := store.NearestEntry(c.cfg.Recipients, channel)
 	if c.cfg.Recipients[general] == nil {
 		return
 	}
@@ -327,7 +317,7 @@ func checkRecipient(field string, channel Channel, recipient string) error {
 
 // validate runs the configured validators.
 func (c *Client) validate(n Notification) error {
-	if check := c.cfg.Payloads[nearestEntry(c.cfg.Payloads, n.Channel)]; check != nil {
+	if check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User); check != nil {
 		if err := check(n.Payload); err != nil {
 			// A validator that does not know templates would blame a member that rendering adds.
 			if content.IsTemplate(n.Payload) && !strings.Contains(err.Error(), "template") {

@@ -23,6 +23,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -141,7 +142,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 			if n.Payload, err = s.render(n, true); err != nil {
 				return err
 			}
-			if err := checkPayload(payloads[n.Channel], n.Payload); err != nil {
+			if err := checkPayload(store.EntryFor(payloads, n.Channel, n.User), n.Payload); err != nil {
 				return err
 			}
 		}

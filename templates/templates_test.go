@@ -280,6 +280,7 @@ func TestValidatorsSeeTheRenderedPayload(t *testing.T) {
 	require.NoError(t, check(payload("t", "", `{"s":"s"}`)))
 	require.NoError(t, check(payload("id", "", "{}")))
 	require.ErrorContains(t, check(payload("t", "", `{"s":""}`)), "Payload.subject: is required")
+	require.ErrorContains(t, cfg.Validate(notifyq.Notification{Channel: "EMAIL.news", User: "u1", Payload: payload("t", "", `{"s":""}`)}), "Payload.subject")
 	require.ErrorContains(t, check([]byte(`{"text":"t"}`)), "subject is required")
 	require.ErrorContains(t, check(payload("t", "", `{"s":"s"}`, `"cc":"nobody"`)), "cc")
 	require.ErrorContains(t, check(payload("x", "", "{}")), `the template "x" does not exist`)

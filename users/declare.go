@@ -18,7 +18,7 @@ const (
 	openActor = "users.Open"
 
 	declaredSQL = `
-select o.what, o.reason from @operations o where o.category = $1 and o.actor = '` + openActor + `' order by o.id`
+select o.what, o.reason from @operations o where o.category collate "C" = $1 and o.actor = '` + openActor + `' order by o.id`
 	defaultPolicySQL = `select p.rules::text from @category_policies p where p.override = false and p.tenant = '' and p.category = $1`
 )
 

@@ -205,14 +205,18 @@ func TestSystemValidatorsOfAGeneralChannelAreNotIgnored(t *testing.T) {
 		Recipients: map[notifyq.Channel]func(string) (string, error){push: func(string) (string, error) { return "converted", nil }},
 	})
 	require.NoError(t, err)
-	schedule := func(channel notifyq.Channel) (notifyq.Job, error) {
-		job, err := client.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: string(channel), Channel: channel, Recipient: "x", Payload: []byte(`{}`)})
+	schedule := func(channel notifyq.Channel, user string) (notifyq.Job, error) {
+		job, err := client.Schedule(t.Context(), notifyq.Notification{
+			IdempotencyKey: string(channel), Channel: channel, User: user, Recipient: "x", Payload: []byte(`{}`),
+		})
 		return job.Job, err
 	}
-	_, err = schedule(ios)
+	_, err = schedule(ios, "ann")
 	requireInvalid(t, "Payload", err)
-	job, err := schedule(web)
+	job, err := schedule(web, "ann")
 	require.NoError(t, err)
 	require.Equal(t, "x", job.Recipient)
 	require.Equal(t, 1, strings.Count(log.String(), `ClientConfig.Recipients[\"PUSH\"] does not apply to \"PUSH.`), log.String())
+	_, err = schedule(ios, "")
+	require.NoError(t, err, "as in earlier releases")
 }

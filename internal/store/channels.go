@@ -29,6 +29,24 @@ func Covering(channel string) iter.Seq[string] {
 	}
 }
 
+// NearestEntry returns the most specific channel that covers channel and is a key of m, or "".
+func NearestEntry[C ~string, V any](m map[C]V, channel C) (nearest C) {
+	for name := range Covering(string(channel)) {
+		if _, ok := m[C(name)]; ok {
+			nearest = C(name)
+		}
+	}
+	return nearest
+}
+
+// EntryFor returns a job's validator. Only a user's job inherits one, because released programs rely on exact names.
+func EntryFor[C ~string, V any](validators map[C]V, channel C, user string) V {
+	if user != "" {
+		channel = NearestEntry(validators, channel)
+	}
+	return validators[channel]
+}
+
 // coversSQL is Covers.
 func coversSQL(general, channel string) string {
 	return `starts_with(` + channel + ` || '.', ` + general + ` || '.')`

@@ -101,6 +101,7 @@ func decode(payload json.RawMessage) (whole message, carried []message) {
 		return whole, carried
 	}
 	for _, item := range whole.Digest.Items {
+		item.Payload.Key = strings.TrimLeft(item.Payload.Key, padding+" ")
 		carried = append(carried, item.Payload)
 	}
 	return whole, carried
