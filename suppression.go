@@ -41,7 +41,7 @@ type Suppression struct {
 	// Reason defaults to SuppressionManual.
 	Reason SuppressionReason
 	// Provider, Code and JobID optionally describe the source. The texts are at most 64 bytes. Provider is "preference" for
-	// the opt-out of a stored user, which does not apply to the other current users of the address.
+	// the opt-out of a user. It does not apply to the address's other users, unless it was imported with its Address.
 	Provider, Code string
 	JobID          uuid.UUID
 	// CreatedAt defaults to the current time, and is never later. A zero ExpiresAt means no expiry.

@@ -116,6 +116,60 @@ func TestAnOptOutSurvivesItsUser(t *testing.T) {
 	}
 }
 
+func TestAnUnsubscribeOfAPastAddressSurvivesItsUser(t *testing.T) {
+	t.Parallel()
+	for name, remove := range map[string]func(root, a *app){
+		"user": func(_, a *app) { a.eraseUser("ann"); a.eraseUser("bob") },
+		"tenant": func(root, a *app) {
+			_, err := root.queue.PurgeTenant(a.t.Context(), "acme", op)
+			require.NoError(a.t, err)
+			root.finishPurge("acme")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			root := newApp(t, users.Via{Channel: email})
+			a := root.tenant("acme")
+			a.put(person("ann", "old@example.com"), person("bob", "former@example.com"))
+			a.unsubscribe("old@example.com", "News")
+			a.unsubscribe("former@example.com", "")
+			now := []users.User{person("ann", home), person("bob", "bob@example.com")}
+			a.put(now...)
+			remove(root, a)
+			a.put(now...)
+			require.Empty(t, a.reached(home, "ann", "bob"))
+		})
+	}
+}
+
+func TestAnImportedEntryAppliesToTheUsersWhoHaveItsAddress(t *testing.T) {
+	t.Parallel()
+	from, to := newApp(t, users.Via{Channel: email}), newApp(t, users.Via{Channel: email})
+	from.put(person("ann", home))
+	to.put(person("ann", home))
+	from.prefer("ann", email, false)
+	entry := from.listed(notifyq.SuppressionFilter{})[0]
+	_, err := to.queue.Suppressions().Add(t.Context(), entry, op)
+	require.NoError(t, err)
+	require.Empty(t, to.reached(home, "ann"))
+	to.prefer("ann", email, true)
+	require.Equal(t, []string{"address", "ann"}, to.reached(home, "ann"))
+}
+
+func TestARemovalByTimeKeepsAnErasedUsersOptOut(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", home))
+	a.prefer("ann", email, false)
+	a.unsubscribe("false@example.com", "news")
+	a.eraseUser("ann")
+	since := a.listed(notifyq.SuppressionFilter{Address: "false@example.com"})[0].CreatedAt
+	n, err := a.queue.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Reason: notifyq.SuppressionUnsubscribe, Since: since}, op)
+	require.NoError(t, err)
+	require.Equal(t, 1, n)
+	require.Empty(t, a.reached(home))
+}
+
 func TestAnOptOutAtASharedMailboxIsOneUsers(t *testing.T) {
 	t.Parallel()
 	root := newApp(t, users.Via{Channel: email})

@@ -69,6 +69,9 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 		if err := c.disownTokens(ctx, q, ref); err != nil {
 			return err
 		}
+		if err := c.core.Store.KeepPastOptOuts(ctx, q, c.tenant, ref); err != nil {
+			return err
+		}
 		if err := c.core.Store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {
 			return err
 		}

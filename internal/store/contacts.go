@@ -28,7 +28,7 @@ var eraseContactsSQL = register(`delete from @user_contacts c where c.canonical 
 func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string) error {
 	derived, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: addresses, Tenant: tenant})
 	if err == nil {
-		err = s.keepOptOuts(ctx, q, addresses, tenant, func(*Suppression) bool { return true })
+		err = s.keepOptOuts(ctx, q, addresses, tenant, func(uuid.UUID, *Suppression) bool { return true })
 	}
 	if err == nil {
 		err = s.hashOptOuts(ctx, q, derived)
@@ -51,7 +51,25 @@ func (s *Store) ShareOptOuts(ctx context.Context, q Querier, addresses []string,
 	if len(ids) == 0 {
 		return nil
 	}
-	return s.keepOptOuts(ctx, q, addresses, &tenant, func(e *Suppression) bool { return slices.Contains(ids, e.ID) })
+	return s.keepOptOuts(ctx, q, addresses, &tenant, func(_ uuid.UUID, e *Suppression) bool { return slices.Contains(ids, e.ID) })
+}
+
+var pastAddressesSQL = register(`
+select k.canonical from unnest($2::text[]::uuid[]) u (ref)
+ cross join lateral (select * from @user_contacts k where k.tenant = $1 and k.ref = u.ref offset 0) k
+ where k.removed_at is not null and not k.device`)
+
+// KeepPastOptOuts copies the unsubscribe entries of users' past addresses into their preferences, so that HashOptOutsOf stores them
+// for their current addresses too. Call it before deleting the users.
+func (s *Store) KeepPastOptOuts(ctx context.Context, q Querier, tenant string, refs ...string) error {
+	addresses, err := collect(ctx, q, s.sql(pastAddressesSQL), []any{tenant, refs}, pgx.RowTo[string])
+	if err != nil || len(addresses) == 0 {
+		return err
+	}
+	slices.Sort(addresses)
+	return s.keepOptOuts(ctx, q, slices.Compact(addresses), &tenant, func(ref uuid.UUID, _ *Suppression) bool {
+		return slices.Contains(refs, ref.String())
+	})
 }
 
 // IsOptOutOf reports whether an entry of a contact's address is that user's own choice, and when they last made it. Entries
@@ -88,8 +106,10 @@ on conflict (tenant, ref, category, channel) do update set enabled = false, chan
 returning 1`)
 )
 
-// keepOptOuts is KeepOptOuts. If selects is set, it copies those entries for all users who have or had the addresses.
-func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, tenant *string, selects func(*Suppression) bool) error {
+// keepOptOuts is KeepOptOuts. If selects is set, it chooses among all users who have or had the addresses, and their entries.
+func (s *Store) keepOptOuts(
+	ctx context.Context, q Querier, addresses []string, tenant *string, selects func(ref uuid.UUID, e *Suppression) bool,
+) error {
 	type owner struct {
 		Tenant, Channel, Address string
 		Ref                      uuid.UUID
@@ -112,7 +132,7 @@ func (s *Store) keepOptOuts(ctx context.Context, q Querier, addresses []string, 
 	for _, o := range owners {
 		for _, e := range entries[o.Address] {
 			at, ok := e.IsOptOutOf(o.Ref, o.Tenant, o.Channel, o.Until.Time)
-			if ok && (selects == nil || selects(&e)) && e.ExpiresAt.IsZero() { // a preference cannot expire
+			if ok && (selects == nil || selects(o.Ref, &e)) && e.ExpiresAt.IsZero() { // a preference cannot expire
 				refs, categories = append(refs, o.Ref.String()), append(categories, strings.ToLower(e.Category))
 				channels, times = append(channels, o.Channel), append(times, at.UTC().Format(time.RFC3339Nano))
 			}

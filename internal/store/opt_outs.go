@@ -206,11 +206,11 @@ select k.canonical, k.tenant, k.channel, k.registered_at, k.ref, u.id
   from (select * from @user_contacts k where k.canonical = any($1::text[]) offset 0) k
  cross join lateral (select u.id from @users u where u.ref = k.ref offset 0) u`)
 
-// findSpared prepares entries for Spares. It runs no statement unless an entry was a user's opt-out.
+// findSpared prepares entries for Spares. It runs no statement unless an entry is an erased user's opt-out.
 func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string][]Suppression) error {
 	var addresses []string
 	for address, entries := range byAddress {
-		if slices.ContainsFunc(entries, func(e Suppression) bool { return e.Source == FromPreference }) {
+		if slices.ContainsFunc(entries, func(e Suppression) bool { return e.ofErasedUser() }) {
 			addresses = append(addresses, address)
 		}
 	}
@@ -223,7 +223,7 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 		_, err := pgx.ForEachRow(rows, []any{&k.Address, &k.Tenant, &k.Channel, timeScanner{&k.CreatedAt}, (*[16]byte)(&k.Owner), &id}, func() error {
 			for i := range byAddress[k.Address] {
 				e := &byAddress[k.Address][i]
-				if e.Source == FromPreference && e.Tenant == k.Tenant && e.Channel == k.Channel && k.CreatedAt.Before(e.CreatedAt) {
+				if e.ofErasedUser() && e.Tenant == k.Tenant && e.Channel == k.Channel && k.CreatedAt.Before(e.CreatedAt) {
 					e.spared = append(e.spared, sparedUser{k.Owner, id})
 				}
 			}
@@ -232,6 +232,9 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 		return err
 	})
 }
+
+// ofErasedUser is false for an entry that was imported with its address, because its user may be any of the current ones.
+func (e *Suppression) ofErasedUser() bool { return e.Source == FromPreference && e.Address == "" }
 
 type sparedUser struct {
 	ref uuid.UUID

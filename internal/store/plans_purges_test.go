@@ -44,6 +44,8 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	}
 	const contacts, preferences, byAddress = "user_contacts_pkey", "user_preferences_pkey", "user_contacts_address"
 	plans["next contacts"] = planned{sql: sql(nextContactsSQL), args: []any{tenant, planBatch}, reads: []string{contacts}}
+	plans["next users"] = planned{sql: sql(nextUsersSQL), args: []any{tenant, planBatch}, reads: []string{"users_pkey"}}
+	plans["past addresses"] = planned{sql: sql(pastAddressesSQL), args: []any{tenant, []string{uuid.Nil.String()}}, reads: []string{contacts}}
 	plans["contacts since"] = planned{sql: sql(contactsSinceSQL), args: []any{[]string{"a"}}, reads: []string{byAddress, "users_ref"}}
 	for st, indexes := range map[statement][]string{
 		optOutsByAddressSQL: nil, optOutsByUserSQL: {contacts}, optOutsByIDSQL: {contacts, "users_ref"},

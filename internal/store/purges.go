@@ -161,6 +161,7 @@ const (
 	purgeBatch   = 1000
 	walkBatch    = 5000
 	jobsStep     = "jobs"
+	usersStep    = "users"
 	contactsStep = "contacts"
 )
 
@@ -178,7 +179,7 @@ var purgeSteps = []purgeStep{
 	{"groups", register(byTenantTemplate, "{table}", "groups", "{name}", "name", "{part}", ""), purgeBatch},
 	{"policies", register(byTenantTemplate, "{table}", "category_policies", "{name}", "category", "{part}", "x.override and "), purgeBatch},
 	// Users precede their rows, because every writer of those rows locks the user.
-	{"users", register(byTenantTemplate, "{table}", "users", "{name}", "id", "{part}", ""), purgeBatch},
+	{usersStep, register(byTenantTemplate, "{table}", "users", "{name}", "id", "{part}", ""), purgeBatch},
 	{contactsStep, register(byUserTemplate, "{table}", "user_contacts", "{key}", "x.ref, x.channel, x.canonical", "{found}", "w.ref, w.channel, w.canonical"), purgeBatch},
 	{"preferences", register(byUserTemplate, "{table}", "user_preferences", "{key}", "x.ref, x.category, x.channel", "{found}", "w.ref, w.category, w.channel"), purgeBatch},
 	{"notices", register(byUserTemplate, "{table}", "user_notices", "{key}", "x.ref, x.key", "{found}", "w.ref, w.key"), purgeBatch},
@@ -228,10 +229,8 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 	if step.name != c.step {
 		c = purgeCursor{step: step.name}
 	}
-	if step.name == contactsStep {
-		if err := s.hashPurgedOptOuts(ctx, tx, tenant, step.limit); err != nil {
-			return err
-		}
+	if err := s.keepPurgedOptOuts(ctx, tx, tenant, step); err != nil {
+		return err
 	}
 	if step.name == jobsStep {
 		jobs, c.id, err = s.purgeJobs(ctx, tx, tenant, c.id, step.limit)
@@ -256,15 +255,25 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 	return nil
 }
 
-var nextContactsSQL = register(`select x.ref::text from @user_contacts x where x.tenant = $1 order by x.ref, x.channel, x.canonical limit $2`)
+var (
+	nextUsersSQL    = register(`select x.ref::text from @users x where x.tenant = $1 order by x.id limit $2`)
+	nextContactsSQL = register(`select x.ref::text from @user_contacts x where x.tenant = $1 order by x.ref, x.channel, x.canonical limit $2`)
+)
 
-// hashPurgedOptOuts keeps the opt-outs of the contacts that the next batch deletes. Their users are gone, so none can be added.
-func (s *Store) hashPurgedOptOuts(ctx context.Context, tx Querier, tenant string, limit int) error {
-	refs, err := collect(ctx, tx, s.sql(nextContactsSQL), []any{tenant, limit}, pgx.RowTo[string])
+// keepPurgedOptOuts keeps the opt-outs of the users or contacts that the step's next batch deletes. They are hashed only with the
+// contacts, when their users are gone and can add none.
+func (s *Store) keepPurgedOptOuts(ctx context.Context, tx Querier, tenant string, step purgeStep) error {
+	next, keep := nextUsersSQL, s.KeepPastOptOuts
+	if step.name == contactsStep {
+		next, keep = nextContactsSQL, s.HashOptOutsOf
+	} else if step.name != usersStep {
+		return nil
+	}
+	refs, err := collect(ctx, tx, s.sql(next), []any{tenant, step.limit}, pgx.RowTo[string])
 	if err != nil || len(refs) == 0 {
 		return err
 	}
-	return s.HashOptOutsOf(ctx, tx, tenant, slices.Compact(refs)...)
+	return keep(ctx, tx, tenant, slices.Compact(refs)...)
 }
 
 // The lock keeps reports and request events from adding rows for the jobs.

@@ -482,6 +482,8 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n
 		return 0, err
 	}
 	if !r.lookup() {
+		// The hash of a user's opt-out has the time of the erasure, and not that of the choice.
+		source += ` where s.source is distinct from '` + FromPreference + `'`
 		err = q.QueryRow(ctx, s.expand(removeSuppressionsSQL, "{source}", source, "{result}", "count(*)"), args...).Scan(&n)
 		return n, err
 	}

@@ -247,8 +247,9 @@ func (r *runner) eraseContacts(ctx context.Context, s step) {
 func (r *runner) eraseUser(ctx context.Context, s step) error {
 	u, now := userOf(s), r.current()
 	r.keepOptOuts(ctx, func(owner user, channel, to string) bool {
-		return owner != u && slices.Contains(now.had(u, channel), to)
+		return slices.Contains(now.had(u, channel), to)
 	})
+	now = r.current()
 	contacts := filter(now.all("had"), func(had step) bool {
 		return had.text("tenant") == u.tenant && slices.Contains(now.had(u, had.text("channel")), had.text("to"))
 	})
