@@ -139,10 +139,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 	}
 	cfg.Validate = func(n notifyq.Notification) (err error) {
 		if content.IsTemplate(n.Payload) {
-			if n.Payload, err = s.render(n, true); err != nil {
-				return err
-			}
-			if err := checkPayload(store.EntryFor(payloads, n.Channel, n.User), n.Payload); err != nil {
+			if n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User)); err != nil {
 				return err
 			}
 		}
@@ -151,6 +148,26 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 		}
 		return validate(n)
 	}
+}
+
+// renderValid returns a payload that check accepts. A lenient job is refused only if it is also invalid with another name and in the
+// default language. Otherwise, it fails alone when it is sent.
+func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) error) (json.RawMessage, error) {
+	rendered, err := s.render(n, true)
+	if err != nil {
+		return nil, err
+	}
+	if err = checkPayload(check, rendered); err == nil {
+		return rendered, nil
+	}
+	if m, _ := parsePayload(n.Payload); m.lenient { // render has parsed it
+		reference := members{"name": quote(m.name), "data": []byte(cmp.Or(string(m.data), "{}"))}
+		n.Payload = content.WithTemplate(m.kept.encode(), reference.encode(), content.User{ID: m.user.ID, Name: "Any Body"})
+		if other, failed := s.renderValid(n, check); failed == nil {
+			return other, nil
+		}
+	}
+	return nil, err
 }
 
 // checkPayload runs a validator, which may be nil. Like the client, it blames the payload unless the error names a field.

@@ -128,7 +128,10 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 
 func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) (first error) {
 	for _, a := range append(slices.Clip(audience), &addressee{User: User{ID: "anybody", Name: "Any Body"}}) {
-		_, err := p.render(&User{ID: a.ID, Name: a.Name}, channel, digest, false)
+		rendered, err := p.render(&User{ID: a.ID, Name: a.Name}, channel, digest, false)
+		if err == nil && channel == Inbox {
+			_, err = storedItem("Template", rendered)
+		}
 		if err == nil {
 			return nil
 		}
@@ -170,8 +173,8 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 		}
 		s.template = p.template(u, "data", p.notice.Data)
 		// The client's validators check references after expanding them.
-		if channel != Inbox && (!p.lenient || p.notice.Sensitive) && !content.HasReference(s.template) {
-			_, err = p.render(u, channel, digest, p.notice.Sensitive)
+		if channel != Inbox && !content.HasReference(s.template) {
+			err = p.refusal(u, channel, digest)
 		}
 	}
 	s.size = len(s.extra) + len(s.template)
@@ -192,6 +195,20 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 	return s, err
 }
 
+// refusal returns why a user's job refuses the notice. After check, that is only a sensitive message that is too long.
+func (p *payloads) refusal(u *User, channel notifyq.Channel, digest *notifyq.Digest) error {
+	if p.lenient && !p.notice.Sensitive {
+		return nil
+	}
+	_, err := p.render(u, channel, digest, p.notice.Sensitive)
+	if err != nil && p.lenient {
+		if rendered, _ := p.render(u, channel, digest, false); rendered == nil {
+			return nil
+		}
+	}
+	return err
+}
+
 func (p *payloads) template(u *User, member string, variables []byte) []byte {
 	return fmt.Appendf(nil, `{"name":%s,"locale":%s,%q:%s}`, quote(p.notice.Template), quote(u.Locale), member, variables)
 }
@@ -206,11 +223,18 @@ func (p *payloads) render(u *User, channel notifyq.Channel, digest *notifyq.Dige
 
 // renderItem gives way to the default language. It returns nil if the template fails only for this user.
 func (p *payloads) renderItem(u *User) ([]byte, error) {
-	item, err := p.render(u, Inbox, nil, false)
+	try := func(u *User) ([]byte, error) {
+		rendered, err := p.render(u, Inbox, nil, false)
+		if err != nil {
+			return nil, err
+		}
+		return storedItem("Template", rendered)
+	}
+	item, err := try(u)
 	if err == nil || !p.lenient || !slices.Contains(sample.Files(p.set)[p.notice.Template], "inbox") {
 		return item, err
 	}
-	if item, _ = p.render(&User{ID: u.ID, Name: u.Name, TimeZone: u.TimeZone}, Inbox, nil, false); item != nil {
+	if item, _ = try(&User{ID: u.ID, Name: u.Name, TimeZone: u.TimeZone}); item != nil {
 		p.warn(Inbox, "the default language was used: "+err.Error())
 	} else {
 		p.warn(Inbox, "a user got no item: "+err.Error())
@@ -293,19 +317,21 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 // item returns the content of a user's inbox item.
 func (p *payloads) item(u *User) ([]byte, error) {
 	s, err := p.shape(u, Inbox, nil)
-	item, field := s.extra, "Extra[INBOX]"
-	if err == nil && p.set != nil {
-		if item, err = p.renderItem(u); item == nil && err == nil {
-			return nil, nil
-		}
-		field = "Template"
-	}
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
-		return nil, invalid(broken.Field, broken.Rule+"; an inbox item cannot show a content reference")
-	}
 	if err != nil {
 		return nil, err
 	}
+	if p.set == nil {
+		return storedItem("Extra[INBOX]", s.extra)
+	}
+	item, err := p.renderItem(u)
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
+		return nil, invalid(broken.Field, broken.Rule+"; an inbox item cannot show a content reference")
+	}
+	return item, err
+}
+
+// storedItem checks an inbox item, and returns its stored form. field is the name in errors.
+func storedItem(field string, item []byte) ([]byte, error) {
 	// Only these members are stored, so that the inbox shows what was checked.
 	var parts struct {
 		Title string   `json:"title,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/ses"
 	"github.com/notifyq/notifyq/providers/twilio"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -26,7 +27,9 @@ func (a *app) withFiles(files map[string]string) *bytes.Buffer {
 	set, err := templates.New(templates.Config{FS: fsys, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(a.t, err)
 	cfg := notifyq.ClientConfig{
-		Schema: a.db.Schema, Logger: slog.New(slog.NewTextHandler(log, nil)), Payloads: map[notifyq.Channel]func(json.RawMessage) error{sms: twilio.Check},
+		Schema: a.db.Schema, Logger: slog.New(slog.NewTextHandler(log, nil)), Payloads: map[notifyq.Channel]func(json.RawMessage) error{
+			sms: twilio.Check, email: ses.Check,
+		},
 	}
 	set.Attach(&cfg)
 	a.queue, err = notifyq.NewClient(a.pool, cfg)
@@ -113,6 +116,46 @@ func TestOneUsersDataHoldsBackNobodyElse(t *testing.T) {
 	require.Len(t, a.notify(n).Jobs, 3)
 	require.Equal(t, []string{"+12025550124 https://a.example/b", "+12025550125 https://a.example/" + long}, a.run(0), "the provider decides")
 	require.Equal(t, 2, a.count("user_notices where content is not null"))
+}
+
+func TestOneUsersInvalidItemHoldsBackNobodyElse(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox})
+	a.withFiles(map[string]string{"inbox": `{{define "title"}}{{.User.Name}}{{end}}{{define "url"}}{{.Data.text}}{{end}}`})
+	a.put(person("ann"), users.User{ID: "nameless"})
+	require.Equal(t, []string{"nameless"}, a.notify(news("a", "ann", "nameless")).Unreached)
+	_, err := a.Notify(t.Context(), news("javascript:b", "ann", "nameless"))
+	requireInvalid(t, "Template", err)
+}
+
+func TestOneUsersInvalidMessageHoldsBackNobodyElse(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.withFiles(map[string]string{"email": `{{define "subject"}}{{.User.Name}}{{end}}{{define "text"}}t{{end}}`})
+	nameless := person("ben", "ben@example.com")
+	nameless.Name = ""
+	a.put(person("ann", home), nameless)
+	require.Len(t, a.notify(news("a", "ann", "ben")).Jobs, 2)
+
+	a.withFiles(map[string]string{"email": `{{define "subject"}}{{.Data.text}}{{end}}{{define "text"}}t{{end}}`})
+	n := news("b", "ann", "ben")
+	n.Data = []byte(`{"text":""}`)
+	_, err := a.Notify(t.Context(), n)
+	require.ErrorContains(t, err, "subject", "it is invalid for everybody")
+}
+
+func TestASensitiveNoticeSurvivesAStaleTranslationAndAMissingFile(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push})
+	a.withFiles(map[string]string{"sms": "{{.Data.text}}", "sms.de": "{{.Data.old}}"})
+	ben := person("ben", "+12025550124")
+	ben.Locale = "de"
+	a.put(ben)
+	a.addDevice("ben", "token")
+	n := news("a", "ben")
+	n.Sensitive = true
+	a.notify(n)
+	require.Equal(t, []string{"+12025550124 a"}, a.run(0))
 }
 
 func TestAPlainNoticeSkipsAChannelWithoutAPayload(t *testing.T) {
