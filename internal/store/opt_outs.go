@@ -59,7 +59,7 @@ var (
 		`(select u.tenant, u.ref from @users u where u.ref between ($1::text[])[1]::uuid and ($1::text[])[2]::uuid offset 0) u
      cross join lateral (select * from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref offset 0)`+preferencesOfContactSQL)
 	optOutsByTenantSQL = register(optOutsTemplate, "{source}", `(select * from @user_preferences p where p.tenant = $2::text and `+newestOptOutsSQL)
-	optOutsByTimeSQL   = register(optOutsTemplate, "{source}", `(select * from @user_preferences p where `+newestOptOutsSQL)
+	optOutsByTimeSQL   = register(optOutsTemplate, "{source}", `(select * from @user_preferences p where p.channel <> '' and `+newestOptOutsSQL)
 )
 
 // UserOptOuts returns the entries that users' preferences stand for. f must name an ID or addresses.

@@ -34,7 +34,7 @@ const rulesSQL = `(select nullif(0
     + coalesce((select 2 from @tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from @tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from @tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from @user_preferences r where not r.enabled order by r.changed_at limit 1), 0)
+    + coalesce((select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1), 0)
     , 0))`
 
 var readRulesSQL = register(`select ` + rulesSQL)
