@@ -293,7 +293,7 @@ type AuditEntry struct {
 	// jobs without a tenant.
 	AllTenants bool
 	Tenant     string
-	// Affected is the number of jobs, events, suppressions or tenants that a bulk action changed.
+	// Affected is the number of jobs, events, notices, suppressions or tenants that a bulk action changed.
 	Affected int
 
 	// The remaining fields name the action's subject. Those that do not apply are zero.

@@ -25,7 +25,7 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"cancel_group_in_all_tenants": {"Group cancelled everywhere", "tenant"},
 	"create_key":                  {text: "API key created"}, "rotate_key": {text: "API key rotated"}, "revoke_key": {text: "API key revoked"},
 	"set_senders": {text: "Allowed senders set"}, "delete_senders": {text: "Allowed senders deleted"},
-	"set_category": {text: "Category set"}, "delete_category": {text: "Category deleted"},
+	"set_category": {text: "Category set"}, "delete_category": {text: "Category deleted"}, "retract": {"Notices retracted", "notice"},
 	"set_policy": {text: "Policy set"}, "delete_policy": {text: "Policy deleted"},
 	"set_limits": {text: "Limits changed"}, "pause_tenant": {text: "Tenant paused"}, "resume_tenant": {text: "Tenant resumed"},
 	"purge_tenant": {text: "Tenant purge started"}, "finish_purge": {text: "Tenant purge finished"},

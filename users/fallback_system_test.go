@@ -197,3 +197,15 @@ func TestSystemARefusedDeviceLeavesItsPlaceToTheNext(t *testing.T) {
 		require.Zero(t, a.count("notification_queue"))
 	}
 }
+
+func TestSystemNoDeviceIsRedrivenAfterTheFallbackHasStarted(t *testing.T) {
+	t.Parallel()
+	a, ctx := withDevices(t, users.Via{Channel: push, Fallback: sms}, "dead", "dead2"), t.Context()
+	jobs := a.notify(news("a", "ann")).Jobs
+	require.Contains(t, a.run(0), textMessage)
+	for _, id := range jobs {
+		_, err := a.queue.Redrive(ctx, id, op)
+		require.ErrorContains(t, err, "only until its fallback starts")
+		require.Contains(t, a.explain(id), a.job(jobs[0]).FallbackID.String()+", took its place")
+	}
+}

@@ -11,9 +11,12 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 )
@@ -45,6 +48,7 @@ type Retracted struct {
 // arrived yet. A group still accepts notices with new keys.
 //
 // Finding nothing is a warning instead of an error, because a notice may have reached nobody. The call is safe to repeat.
+// If it has taken a notice back, it is recorded in the audit log.
 func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err error) {
 	switch {
 	case (r.Key == "") == (r.Group == ""):
@@ -84,20 +88,22 @@ with found as materialized (
       from (select found.*, statement_timestamp() as now from found where found.retracted_at is null offset 0) f
      where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key
 )
-select key, count(*), count(*) filter (where item), greatest(max(due_at), statement_timestamp()) from found group by key`
+select key, count(*), count(*) filter (where item), count(*) filter (where retracted_at is null), greatest(max(due_at), statement_timestamp())
+  from found group by key`
 
 	retractKeySQL, noticesOfKeySQL     = findNoticesSQL + ofKeySQL + clearNoticesSQL, `select n.id` + ofKeySQL
 	retractGroupSQL, noticesOfGroupSQL = findNoticesSQL + ofGroupSQL + clearNoticesSQL, `select n.id` + ofGroupSQL
 
 	// $3 is wire.NoticeInfix. What follows it in a job's key is ASCII, and does not contain it again.
 	jobsOfKeySQL = `
-select j.id from (select j.id, j.idempotency_key from @notifications j
-                   where j.idempotency_key > $2::text || $3::text and j.idempotency_key < $2::text || $3::text || '~' and j.tenant = $1
-                   order by j.idempotency_key offset 0) j
+select j.id, j.fallback_for is not null
+  from (select j.id, j.fallback_for, j.idempotency_key from @notifications j
+         where j.idempotency_key > $2::text || $3::text and j.idempotency_key < $2::text || $3::text || '~' and j.tenant = $1
+         order by j.idempotency_key offset 0) j
  where strpos(substr(j.idempotency_key, length($2::text || $3::text)), $3::text) = 0`
 	groupJobsSQL = ` from @notifications j
  where j.group_name = any(array[$2::text]) and j.tenant = $1 and strpos(j.idempotency_key, $3::text) > 0 order by j.group_name`
-	jobsOfGroupSQL = `select j.id` + groupJobsSQL
+	jobsOfGroupSQL = `select j.id, j.fallback_for is not null` + groupJobsSQL
 
 	// Releases before 0.5.0 stored a notice's group only in its jobs.
 	restoreGroupSQL = `
@@ -131,10 +137,10 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 	}
 	var marks columns
 	var key string
-	var notices, items int
+	var notices, items, cleared, changed int
 	var due pgtype.Timestamptz
-	err = c.query(ctx, q, clearSQL, []any{c.tenant, name}, []any{&key, &notices, &items, &due}, func() error {
-		done.Notices, done.Items = done.Notices+notices, done.Items+items
+	err = c.query(ctx, q, clearSQL, []any{c.tenant, name}, []any{&key, &notices, &items, &cleared, &due}, func() error {
+		done.Notices, done.Items, changed = done.Notices+notices, done.Items+items, changed+cleared
 		addMark(&marks, key, r.Group, due.Time)
 		return nil
 	})
@@ -149,6 +155,9 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 	}
 	if err == nil {
 		err = c.cancelJobs(ctx, q, jobsSQL, name, &done)
+	}
+	if err == nil && changed > 0 {
+		err = c.core.Store.AuditRetraction(ctx, q, store.GroupKey{Tenant: c.tenant, Name: r.Group}, changed, core.ActorOf(ctx))
 	}
 	if err == nil && r.Group != "" {
 		err = c.query(ctx, q, ungroupedSQL, []any{c.tenant}, []any{&ungrouped}, nil)
@@ -178,14 +187,24 @@ select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
  cross join lateral (select q.id from @notification_queue q where q.id = any(j.ids) offset 0) q`
 
 func (c *Client) cancelJobs(ctx context.Context, q store.Querier, jobsSQL, name string, done *Retracted) error {
-	jobs, err := c.ids(ctx, q, jobsSQL, c.tenant, name, wire.NoticeInfix)
+	var id uuid.UUID
+	var isFallback bool
+	jobs := map[bool]uuid.UUIDs{}
+	err := c.query(ctx, q, jobsSQL, []any{c.tenant, name, wire.NoticeInfix}, []any{&id, &isFallback}, func() error {
+		jobs[isFallback] = append(jobs[isFallback], id)
+		return nil
+	})
 	if err != nil || len(jobs) == 0 {
 		return err
 	}
-	if done.Cancelled, err = c.core.Store.Withdraw(ctx, q, jobs, notifyq.ReasonRetracted); err != nil {
+	done.Cancelled, err = c.core.Store.Withdraw(ctx, q, jobs[false], notifyq.ReasonRetracted)
+	if err == nil && jobs[true] != nil { // retention may have deleted their primaries
+		_, err = c.core.Store.Withdraw(ctx, q, jobs[true], notifyq.ReasonRetracted)
+	}
+	if err != nil {
 		return err
 	}
-	return c.query(ctx, q, inFlightSQL, []any{jobs.Strings()}, []any{&done.InFlight}, nil)
+	return c.query(ctx, q, inFlightSQL, []any{append(jobs[false], jobs[true]...).Strings()}, []any{&done.InFlight}, nil)
 }
 
 // ids runs a statement that returns one column of IDs.
@@ -227,15 +246,36 @@ func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL,
 	for _, id := range seen {
 		visible[id] = true
 	}
-	limited, cancel := context.WithTimeout(ctx, markTimeout) // callers' transactions may hold the whole pool
-	defer cancel()
-	committed, err := c.ids(limited, c.pool, noticesSQL, c.tenant, name)
+	committed, err := c.committedIDs(ctx, noticesSQL, c.tenant, name)
 	for _, id := range committed {
 		if err == nil && !visible[id] {
 			_, err = q.Exec(ctx, staleSnapshotSQL)
 		}
 	}
 	return err
+}
+
+// committedIDs is ids on another connection. It opens one if the pool has none to spare, because callers' transactions may hold
+// them all.
+func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (ids uuid.UUIDs, err error) {
+	brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	if conn, err := c.pool.Acquire(brief); err == nil {
+		defer conn.Release()
+		err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
+			ids, err = c.ids(ctx, tx, sql, args...)
+			return err
+		})
+		return ids, err
+	}
+	own, err := dbpool.GuardedPool(ctx, c.pool, 1, c.core.Log)
+	if err != nil {
+		return nil, err
+	}
+	defer dbpool.ClosePool(own, time.Second)
+	ctx, cancel = context.WithTimeout(ctx, markTimeout) // a pooler may have none either
+	defer cancel()
+	return c.ids(ctx, own, sql, args...)
 }
 
 // A mark says that a key was retracted, either in one group or in all. Like a version, it is a row of user_notices with hashes

@@ -8,9 +8,12 @@ import (
 	"testing/fstest"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -107,4 +110,35 @@ func TestSystemTheBadgeIsCountedAtTheFirstAttempt(t *testing.T) {
 	page, err := a.Inbox(t.Context(), "ann", users.InboxParams{Key: "b"})
 	require.NoError(t, err)
 	require.JSONEq(t, `{"text": "b"}`, string(page.Items[0].Data))
+}
+
+func TestSystemARetractionCountsNoFallbacks(t *testing.T) {
+	t.Parallel()
+	a := withDevices(t, users.Via{Channel: email, Fallback: push}, "one", "two", "three")
+	a.notify(news("a", "ann"))
+	require.Equal(t, users.Retracted{Notices: 1, Cancelled: 1}, a.retract("a"))
+	require.Equal(t, 3, a.count("notification_outcomes where reason = 'fallback_unused'"))
+}
+
+func TestSystemARetractionWorksWithAPoolOfOne(t *testing.T) {
+	t.Parallel()
+	db, ctx := dbtest.New(t), t.Context()
+	cfg := db.Pool.Config()
+	cfg.MaxConns, cfg.MinConns = 1, 0
+	pool, err := pgxpool.NewWithConfig(ctx, cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	a := newAppOn(t, db, pool, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"))
+	a.notify(news("a", "ann"))
+	tx := a.begin()
+	_, err = tx.Exec(ctx, `set transaction isolation level repeatable read; select 1`)
+	require.NoError(t, err)
+	done, err := a.In(tx).Retract(ctx, users.Retraction{Key: "a"})
+	require.NoError(t, err)
+	require.Equal(t, users.Retracted{Notices: 1, Items: 1, Cancelled: 1}, done)
+
+	newAppOn(t, db, db.Pool).notify(news("missed", "ann"))
+	_, err = a.In(tx).Retract(ctx, users.Retraction{Key: "missed"})
+	require.Equal(t, "40001", store.Code(err))
 }

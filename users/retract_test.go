@@ -246,3 +246,18 @@ func TestASensitiveNoticeIsComparedByAKeyedHash(t *testing.T) {
 	s.asReleased()
 	require.Len(t, s.send(code(`{"text":"1234","n":1}`)).Replayed, 2)
 }
+
+func TestTheStreamReportsARetractedItemThatWasRead(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox})
+	s.tell("read", "archived", "newest")
+	s.mark(Read, "read")
+	s.mark(Archived, "archived")
+	server := s.serve()
+	stream := s.listen(server.Client(), server.URL, s.token("ann"))
+	first := stream.line("data: ")
+	for _, key := range []string{"read", "archived"} {
+		s.takeBack(Retraction{Key: key})
+		require.Equal(t, first, stream.line("data: "))
+	}
+}

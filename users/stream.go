@@ -50,7 +50,7 @@ type summary struct {
 	Unseen   int       `json:"unseen"`
 	NewestID uuid.UUID `json:"newestId,omitzero"`
 
-	checksum int64 // of the counted items; it reveals a late commit that changes neither NewestID nor a capped count
+	checksum int64 // of the counted and the latest retracted items; it reveals a change that affects neither NewestID nor a count
 	exists   bool
 }
 
@@ -196,7 +196,10 @@ func (h *hub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID
 
 // It reads the current state instead of the items after an ID, because an item can commit later than newer ones.
 const summariesSQL = `
-select u.ref, unseen.count + seen.count, unseen.count, coalesce(unseen.sum, 0) + coalesce(seen.sum, 0),
+select u.ref, unseen.count + seen.count, unseen.count,
+       coalesce(unseen.sum, 0) + coalesce(seen.sum, 0) - (
+           select coalesce(sum(uuid_hash(n.id)), 0)
+             from (select n.id from @user_notices n where n.ref = u.ref and n.retracted_at is not null order by n.retracted_at desc limit 10) n),
        greatest(unseen.newest, seen.newest,
                 (select n.id from @user_notices n where n.ref = u.ref and n.state = 2 and n.content is not null order by n.id desc limit 1)),
        (select true from @user_notices n where n.ref = u.ref and ` + isDueSQL + ` order by n.created_at limit 1) is not null

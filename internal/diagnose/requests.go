@@ -124,7 +124,7 @@ func (s *jobState) withRequest(c Cause) Cause {
 	case job.Status == store.StatusSent:
 		c.Text += s.afterAcceptance()
 		return c
-	case job.FallbackID != uuid.Nil:
+	case job.FallbackID != uuid.Nil, job.Superseded():
 		c = s.withFallback(c)
 	case job.FallbackFor != uuid.Nil:
 		c = s.withPrimary(c)
@@ -157,7 +157,9 @@ func withdrawal(reason string) string {
 	return "it was cancelled"
 }
 
-func (s *jobState) itsFallback() string { return "fallback, job " + s.Job.FallbackID.String() + "," }
+func (s *jobState) itsFallback() string {
+	return "fallback, job " + cmp.Or(s.Job.FallbackID, s.Job.SharedFallback).String() + ","
+}
 
 // afterAcceptance describes the fallback of a sent job, unless it ended unused.
 func (s *jobState) afterAcceptance() string {
@@ -181,7 +183,7 @@ func (s *jobState) withFallback(c Cause) Cause {
 	job, f := &s.Job, s.related
 	subject := "The job's " + s.itsFallback() + " "
 	switch {
-	case f == nil && job.FallbackStarted: // retention has deleted it
+	case f == nil && job.FallbackStarted: // retention has deleted it, or it is paired with another device's job
 		c.Advice = Advice{}
 		return c.prefixed(subject + "took its place.")
 	case f == nil:

@@ -265,7 +265,7 @@ const irrelevantFailureSQL = `(n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired')`
 
 // supersededSQL is true if the fallback of job n has started.
-const supersededSQL = `(n.fallback_id is not null and n.fallback_state is not distinct from 'started')`
+const supersededSQL = `(n.fallback_for is null and n.fallback_state is not distinct from 'started')`
 
 // A redriven job keeps its last error, but is not retrying until it fails again.
 var resultsSQL = `
@@ -276,7 +276,7 @@ select n.channel, count(*) filter (where o.status = {sent}),
        count(*) filter (where strpos(o.warning, '` + WarningNoLink + `') > 0),
        ` + warnedSQL(WarningIgnored) + `,
        ` + warnedSQL(WarningCategory) + `
-  from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_id, x.fallback_for, x.fallback_state from {latest} limit $2) n
+  from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
   left join @notification_queue q on q.id = any(array[n.id])
   left join lateral (select o.status, o.reason, o.warning, o.finished_at from @notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = {sent} or not ` + irrelevantFailureSQL + `)

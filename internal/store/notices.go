@@ -42,3 +42,13 @@ func (s *Store) IsNotice(ctx context.Context, tx Querier, tenant, key string) (b
 	found, err := collectPinned(ctx, tx, s.sql(isNoticeSQL), []any{tenant, key}, pgx.RowTo[bool])
 	return len(found) > 0, err
 }
+
+var auditRetractionSQL = register(`
+insert into @operations (id, what, tenant, group_name, affected, actor, reason) overriding system value
+values ({operation_id}, 'retract', $1, nullif($2::text, ''), $3::integer, $4, '')`)
+
+// AuditRetraction records a retraction. g has no name if it was by key, which is omitted because it may be personal.
+func (s *Store) AuditRetraction(ctx context.Context, tx Querier, g GroupKey, notices int, actor string) error {
+	_, err := tx.Exec(ctx, s.sql(auditRetractionSQL), g.Tenant, g.Name, notices, actor)
+	return err
+}

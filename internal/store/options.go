@@ -171,7 +171,7 @@ func (o *Options) Gated() bool { return *o != Options{} }
 func (o *Options) Guarded() bool { return o.User != "" || o.Templated }
 
 // Superseded reports whether the job's fallback has taken its place.
-func (o *Options) Superseded() bool { return o.FallbackStarted && o.FallbackID != uuid.Nil }
+func (o *Options) Superseded() bool { return o.FallbackStarted && o.FallbackFor == uuid.Nil }
 
 // Partner returns the job's fallback or primary, or uuid.Nil.
 func (o *Options) Partner() uuid.UUID { return cmp.Or(o.FallbackID, o.FallbackFor) }

@@ -13,8 +13,7 @@ import (
 )
 
 // sendableSQL is true if the finished job n still has its payload, was not withdrawn, and was not replaced by its fallback.
-const sendableSQL = `n.erased_at is null and n.sensitive is null and n.withdrawn is null
-       and (n.fallback_id is null or n.fallback_state is distinct from 'started')`
+const sendableSQL = `n.erased_at is null and n.sensitive is null and n.withdrawn is null and not ` + supersededSQL
 
 // canRequeueSQL is true if nothing but its status could keep the job with outcome o and notification n from a redrive.
 const canRequeueSQL = `o.reason is distinct from 'expired' and (n.expires_at is null or n.expires_at > statement_timestamp())

@@ -195,7 +195,7 @@ begin
         elsif verdict = 'in_flight' then
             update {{.Schema}}.notifications n set fallback_state = 'overdue' where n.id in (primary_id, fallback) and n.fallback_state is null;
         elsif occasion = 'starting' and verdict in ('pending', 'needed') then
-            update {{.Schema}}.notifications n set fallback_state = 'started' where n.id in (primary_id, fallback);
+            update {{.Schema}}.notifications n set fallback_state = 'started' where n.id = any(primaries || fallback);
             delete from {{.Schema}}.category_usage u where u.job_id = any(primaries); -- the pair counts once against a limit
             if displaces then
                 perform {{.Schema}}.cancel_jobs(array(select q.id from {{.Schema}}.notification_queue q

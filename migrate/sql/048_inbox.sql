@@ -35,6 +35,9 @@ create index concurrently if not exists user_notices_scheduled on {{.Schema}}.us
 create index concurrently if not exists user_notices_scheduled_group on {{.Schema}}.user_notices (group_name, tenant)
     where scheduled_content is not null;
 
+---- step: build user_notices_retracted ----
+create index concurrently if not exists user_notices_retracted on {{.Schema}}.user_notices (ref, retracted_at) where retracted_at is not null;
+
 ---- step: create cap_room() ----
 -- Returns how much more of a resource a tenant may store, which is negative above the cap, or null if it has no cap. With a
 -- cap, other callers wait until the transaction ends, so that they count what it stores. Inbox items are exempt from that,

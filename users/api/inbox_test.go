@@ -1,10 +1,23 @@
 package api_test
 
 import (
+	"context"
+	"fmt"
+	"log/slog"
 	"net/http"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/users"
+	"github.com/notifyq/notifyq/users/api"
 )
 
 func TestItemsAreSelectedAndRetracted(t *testing.T) {
@@ -28,5 +41,39 @@ func TestItemsAreSelectedAndRetracted(t *testing.T) {
 	require.Contains(t, s.ok("rival:schedule", "POST /notices/retract", `{"group": "g"}`), `"warning"`)
 	require.JSONEq(t, `{"notices": 1, "items": 1, "cancelled": 1, "inFlight": 0}`, s.ok(acme, "POST /notices/retract", `{"group": "g"}`))
 	require.Contains(t, s.ok(acme, "POST /notices", notice+`["`+ann+`"]}`), `"retracted":true`)
+	s.ok(acme, "POST /notices/retract", `{"idempotencyKey": "k"}`) // a repeat changes nothing
+	entries := parse[struct {
+		Items []struct {
+			Tenant, Group, Actor string
+			Affected             int
+		}
+	}](t, s.ok("*:read", "GET /audit-log?action=retract", "")).Items
+	require.Equal(t, "[{acme g test 1}]", fmt.Sprint(entries))
 	require.Equal(t, "idempotencyKey", s.refused(acme, "POST /notices/retract", `{}`, http.StatusBadRequest, "invalid_request").Errors[0].Field)
+}
+
+func TestARetractionOutlastsTheUsualTimeout(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	var deadline atomic.Pointer[time.Time]
+	cfg := db.Pool.Config()
+	cfg.PrepareConn = func(ctx context.Context, _ *pgx.Conn) (bool, error) {
+		if at, ok := ctx.Deadline(); ok {
+			deadline.Store(&at)
+		}
+		return true, nil
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
+	require.NoError(t, err)
+	defer pool.Close()
+	log := slog.New(slog.DiscardHandler)
+	queue, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: db.Schema, Logger: log})
+	require.NoError(t, err)
+	people, err := users.New(pool, queue, users.Config{})
+	require.NoError(t, err)
+	s, began := &server{t: t}, time.Now()
+	s.handler, err = api.New(api.Config{Config: httpapi.Config{Client: queue, Authenticate: authenticate, Logger: log, Timeout: time.Minute}, Users: people})
+	require.NoError(t, err)
+	s.ok(acme, "POST /notices/retract", `{"group": "g"}`)
+	require.GreaterOrEqual(t, deadline.Load().Sub(began), 15*time.Minute)
 }

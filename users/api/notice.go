@@ -126,7 +126,7 @@ func (s server) retract(ctx context.Context, c *route.Call) (any, error) {
 	if err := c.Decode(&body); err != nil {
 		return nil, err
 	}
-	done, err := s.of(c).Retract(ctx, users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
+	done, err := s.of(c).Retract(core.WithActor(ctx, c.Actor), users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
 	return retracted{Retracted: done}, err
 }
 
