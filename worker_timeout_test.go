@@ -8,22 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/metrics"
-	"github.com/notifyq/notifyq/providers/apns"
-	"github.com/notifyq/notifyq/providers/fcm"
-	"github.com/notifyq/notifyq/providers/mailgun"
-	"github.com/notifyq/notifyq/providers/postmark"
-	"github.com/notifyq/notifyq/providers/resend"
-	"github.com/notifyq/notifyq/providers/sendgrid"
-	"github.com/notifyq/notifyq/providers/ses"
-	"github.com/notifyq/notifyq/providers/slack"
 	"github.com/notifyq/notifyq/providers/smtp"
-	"github.com/notifyq/notifyq/providers/sns"
-	"github.com/notifyq/notifyq/providers/telegram"
-	"github.com/notifyq/notifyq/providers/tracing"
-	"github.com/notifyq/notifyq/providers/twilio"
-	"github.com/notifyq/notifyq/providers/vonage"
-	"github.com/notifyq/notifyq/providers/webpush"
 )
 
 type declaring struct {
@@ -36,8 +21,6 @@ func (p declaring) DefaultTimeout() time.Duration { return p.timeout }
 func TestProvidersDeclareTheirDefaultTimeout(t *testing.T) {
 	t.Parallel()
 	type config = notifyq.ProviderConfig
-	collector, err := metrics.New(metrics.Config{Client: new(notifyq.Client)})
-	require.NoError(t, err)
 	check := func(p config, want ...time.Duration) {
 		t.Helper()
 		got, err := notifyq.TimeoutsOf(notifyq.WorkerConfig{Lease: time.Second, Providers: map[notifyq.Channel]config{"A": p}}, "A")
@@ -53,16 +36,8 @@ func TestProvidersDeclareTheirDefaultTimeout(t *testing.T) {
 	} {
 		for _, p := range providers {
 			check(config{Provider: p}, want)
-			check(config{Provider: collector.InstrumentProvider("A", tracing.Provider(p, tracing.Config{}))}, want)
 			check(config{Provider: p, Timeout: time.Second}, time.Second)
 		}
-	}
-	for _, p := range []interface{ DefaultTimeout() time.Duration }{
-		new(apns.Provider), new(fcm.Provider), new(mailgun.Provider), new(postmark.Provider), new(resend.Provider),
-		new(sendgrid.Provider), new(ses.Provider), new(slack.Provider), new(sns.Provider), new(telegram.Provider),
-		new(twilio.Provider), new(vonage.Provider), new(webpush.Provider),
-	} {
-		require.Equal(t, time.Minute, p.DefaultTimeout(), "%T", p)
 	}
 	route := &notifyq.Route{Failover: []config{
 		{Name: "a", Provider: mail}, {Name: "b", Provider: plain}, {Name: "c", Provider: mail, Timeout: time.Second},

@@ -160,7 +160,8 @@ func (l *ledger) stopsFallback(p, j *job) bool {
 			return s.pairOptedOut(p) || !s.essential(p) && (refusal || s.suppressed(p, "maybe-opt-out") || s.userMayHaveOptedOut(p))
 		})
 	})
-	turnedOff := p.has("user") && l.runs[l.runAt(j.endedAt())].sometimes(func(s settings) bool {
+	run := l.runAt(j.endedAt()) // a cancellation can precede the first
+	turnedOff := p.has("user") && run >= 0 && l.runs[run].sometimes(func(s settings) bool {
 		return s.mayForbidChannel(p.user(), p.Category, p.channel())
 	})
 	parked := p.has("park") && (p.called((*call).ambiguous) || l.lostClaim(p) || p.Reason == notifyq.ReasonAmbiguous)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Two tenants have the same IDs, and all users draw their addresses from those of the people.
@@ -22,12 +23,12 @@ var userSteps = []feature{
 		return "expire-device tenant=" + g.user().tenant + " to=" + g.pick(people...)
 	},
 	func(g *generator) string { // the newest of several devices dies
-		n, to := g.notice("fallback"), g.pick(people...)
-		for _, owner := range append(slices.Clone(people[:2]), to) {
-			g.add(fmt.Sprintf("device %v to=%s", userOf(n), owner))
-		}
-		g.notify(userOf(n), n.text("category"), "")
-		return g.pick(fmt.Sprintf("remove-device %v to=%s", userOf(n), to), "expire-device tenant="+n.text("tenant")+" to="+to)
+		u, to := g.notifyDevices("")
+		return g.pick(fmt.Sprintf("remove-device %v to=%s", u, to), "expire-device tenant="+u.tenant+" to="+to)
+	},
+	func(g *generator) string { // the others accept the message, or all refuse it
+		u, to := g.notifyDevices("answers=" + g.pick("ok", "refused"))
+		return fmt.Sprintf("remove-device %v to=%s", u, to)
 	},
 	func(g *generator) string { return g.prefer(g.notice("delay"), g.pick("", "", "on")) },
 	func(g *generator) string {
@@ -62,11 +63,12 @@ var userSteps = []feature{
 		return "retract " + key + g.pick("", " whole-group") + "\n" + g.maybe("replay "+key)
 	},
 	func(g *generator) string { // two items for one digest, which may be built and fail before the retraction
-		n := g.notice("digest")
+		u, category := g.user(), g.categoryWith(func(c step) bool { return c.has("digest") })
 		for range 2 {
-			g.notify(userOf(n), n.text("category"), "answers=throttled")
+			g.notify(u, category.text("category"), "answers=throttled")
 		}
-		return g.pick("", "advance by=70m\nrun\n", "advance by=70m\nrun\n") + "retract key=" + g.sent[len(g.sent)-1].text("key")
+		built := fmt.Sprintf("advance by=%v\nrun\n", category.duration("delay")+category.duration("digest")+time.Minute)
+		return g.pick("", built, built, built) + "retract key=" + g.sent[len(g.sent)-1].text("key")
 	},
 	func(g *generator) string {
 		n := g.notice("inbox")
@@ -113,9 +115,7 @@ func (g *generator) addUsers() {
 	for _, name := range categories {
 		order := slices.Clone(channels)
 		g.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
-		if g.IntN(3) == 0 {
-			order = channels
-		}
+		order = [][]string{order, channels, {"PUSH", "SMS", "EMAIL"}}[g.IntN(3)]
 		g.add("policy category=" + name) // for the links
 		fallback := "fallback=" + order[1] + " after=" + g.pick("", "1m", "15m")
 		g.add(fmt.Sprintf("category category=%s channel=%s %s delay=%s also=%s %s %s", name, order[0],
@@ -129,6 +129,25 @@ func (g *generator) addUsers() {
 			g.add(fmt.Sprintf("device %v to=%s", u, g.pick(people...)))
 		}
 	}
+}
+
+// categoryWith returns a declared category, preferably one that passes test.
+func (g *generator) categoryWith(test func(step) bool) step {
+	all := settings(g.script).all("category")
+	if found := filter(all, test); len(found) > 0 {
+		all = found
+	}
+	return all[g.IntN(len(all))]
+}
+
+// notifyDevices gives a user several devices and a notice, preferably with a fallback. It returns the newest device's token.
+func (g *generator) notifyDevices(args string) (u user, newest string) {
+	u, newest = g.user(), g.pick(people...)
+	for _, owner := range append(slices.Clone(people[:2]), newest) {
+		g.add(fmt.Sprintf("device %v to=%s", u, owner))
+	}
+	g.notify(u, g.categoryWith(func(c step) bool { return c.text("channel") == "PUSH" && c.has("fallback") }).text("category"), args)
+	return u, newest
 }
 
 // changeUsers draws up to n of the userSteps.
