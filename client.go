@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
+	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
@@ -123,8 +124,8 @@ type Client struct {
 	packer *content.Packer
 	keys   *keyring.Ring // nil without TenantWebhooks
 
-	registrations *atomic.Int32                                                          // running calls of Register
-	missingFiles  *atomic.Pointer[func(context.Context) ([]diagnose.MissingFile, error)] // set by package users
+	registrations *atomic.Int32                                                        // running calls of Register
+	missingFiles  *atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)] // set by package users
 
 	unusedConversions *sync.Map // the keys of cfg.Recipients that a warning has named
 }
@@ -179,7 +180,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
-	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]diagnose.MissingFile, error)])
+	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)])
 	c.unusedConversions = new(sync.Map)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()

@@ -73,6 +73,8 @@ const day = 24 * time.Hour
 
 // New validates cfg and returns a client for users without a tenant. It does not connect to the database. queue must use the
 // same database as pool, and must not be scoped to a tenant.
+//
+//nolint:contextcheck // it only logs a warning
 func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error) {
 	cfg.Retention = cmp.Or(cfg.Retention, 90*day)
 	switch {

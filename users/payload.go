@@ -15,7 +15,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/sample"
-	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -254,14 +253,14 @@ func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
 }
 
 // missingFiles compares each category with the template of the same name, for the health report.
-func (c *Client) missingFiles(ctx context.Context) (missing []diagnose.MissingFile, err error) {
+func (c *Client) missingFiles(ctx context.Context) (missing []sample.MissingFile, err error) {
 	all, err := c.Categories(ctx)
 	files := sample.Files(c.cfg.Templates)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		stems, exists := files[name] // otherwise its notices name their templates
 		for _, channel := range new(all[name]).channels() {
 			if exists && len(sample.Serving(stems, string(channel))) == 0 {
-				missing = append(missing, diagnose.MissingFile{Category: name, Channel: string(channel)})
+				missing = append(missing, sample.MissingFile{Category: name, Channel: string(channel)})
 			}
 		}
 	}

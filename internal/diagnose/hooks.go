@@ -141,9 +141,6 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 	return waits, err
 }
 
-// MissingFile is a channel of a category for which the category's template has no file in the default language.
-type MissingFile struct{ Category, Channel string }
-
 func (s *snapshot) hookProblems() (all []Problem) {
 	for _, m := range s.missingFiles[:min(len(s.missingFiles), maxLimitProblems)] {
 		base, _, _ := strings.Cut(strings.ToLower(m.Channel), ".")

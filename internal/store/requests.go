@@ -227,12 +227,13 @@ const eventReasonSQL = `case when not r.cancelled then r.reason when r.by_operat
                               'fallback_started', 'fallback_unused', '` + ReasonSuppressed + `', '` + ReasonUnreachable + `') then r.reason else 'skipped' end`
 
 // An outcome must not change just because retention has deleted a job. Hence sent is final, and a job that has lost its
-// digest or fallback has no event.
+// digest or fallback has no event. A further device's job has no fallback of its own, so its cancellation is final.
 var changeOutcomesSQL = register(`
 with changed as materialized (
     select x.id, r.outcome, r.decided_by, ` + eventReasonSQL + ` as reason, statement_timestamp() as now
       from unnest($1::uuid[]) x (id)` + requestSQL + `
-     where r.ended and (r.by_operator or r.outcome <> '` + RequestCancelled + `' or r.reason not in ('` + ReasonDigested + `', 'fallback_started'))
+     where r.ended and (r.by_operator or r.outcome <> '` + RequestCancelled + `' or r.reason not in ('` + ReasonDigested + `', 'fallback_started')
+                        or r.reason = 'fallback_started' and (select n.fallback_id is null from @notifications n where n.id = x.id))
 )
 update @notifications n set request_outcome = c.outcome, request_sequence = coalesce(n.request_sequence, 0) + 1
   from changed c where n.id = any(array[c.id]) and coalesce(n.request_outcome, '') not in (c.outcome, '` + RequestSent + `')

@@ -30,6 +30,9 @@ func Of(set Set) Renderer { return set.sampleSource().render }
 // them. The result must not be modified.
 func Files(set Set) map[string][]string { return set.sampleSource().files() }
 
+// MissingFile is a channel of a category for which the category's template has no file in the default language.
+type MissingFile struct{ Category, Channel string }
+
 // Stem returns a channel as file names are compared, such as "push.ios".
 func Stem(channel string) string { return strings.ReplaceAll(strings.ToLower(channel), "_", "-") }
 

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -27,7 +27,7 @@ type Parts struct {
 	Wake func(ctx context.Context)
 
 	// MissingFiles is called by the health report, if it is set.
-	MissingFiles *atomic.Pointer[func(context.Context) ([]diagnose.MissingFile, error)]
+	MissingFiles *atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)]
 
 	// DatabaseError maps an error to one that is safe to log. Errors of the root package pass through.
 	DatabaseError func(what string, err error) error

@@ -13,7 +13,7 @@ import (
 // chosenSeeds reach every situation at least three times, because the workers race. If a change to the generator loses a
 // situation, play more seeds: the output lists those that reach each one.
 var chosenSeeds = []uint64{
-	3, 4, 5, 7, 9, 11, 12, 13, 15, 16, 17, 19, 21, 23, 25, 27, 28, 29, 30, 34, 38, 40, 44, 46, 54, 56, 60, 70, 72, 88, 94, 96,
+	2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 18, 22, 24, 26, 28, 29, 42, 86, 92, 102, 118, 124, 126, 128, 140, 144, 158, 192,
 }
 
 // releaseSeeds is the number of consecutive seeds that a release plays instead.
