@@ -136,6 +136,9 @@ func (f *file) truncate(characters int, value any) (any, error) {
 		return nil, problem("needs a string")
 	}
 	s, ellipsis := v.String(), ellipsisOf(f.limits)
+	if f.limits == size.SMS && characters <= len(ellipsis) { // it would leave no text
+		ellipsis = ""
+	}
 	switch _, rendered := value.(escaped); {
 	case utf8.RuneCountInString(s) <= characters, strings.Contains(s, noteMark):
 		return value, nil

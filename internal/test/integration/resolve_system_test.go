@@ -303,7 +303,8 @@ func TestSystemEveryFormOfPayloadIsRenderedAfterAMoveAndARedrive(t *testing.T) {
 	var refusing atomic.Bool
 	var texts atomic.Int64
 	send := notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-		if !strings.HasSuffix(string(d.Payload), `"text":"xx…"}`) {
+		want := map[notifyq.Channel]string{notifyq.ChannelEmail: `"text":"xx…"}`, notifyq.ChannelSMS: `"text":"xxx"}`}
+		if !strings.HasSuffix(string(d.Payload), want[d.Channel]) {
 			t.Errorf("unexpected payload %.100s", d.Payload)
 		}
 		if d.Channel == notifyq.ChannelSMS {
