@@ -12,7 +12,7 @@ import (
 const dropScheduledTemplate = `
 with waiting as materialized (
     select n.tenant, n.ref, n.key from @user_notices n
-     where n.group_name = any(array[$2::text]) and {tenant} and n.scheduled_content is not null
+     where n.group_name = any(array(select $2::text)) and {tenant} and n.scheduled_content is not null
        and n.created_at > statement_timestamp() and n.key <> $3
      order by n.group_name for update
 )
