@@ -3,6 +3,7 @@ package store
 import (
 	"database/sql"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -71,4 +72,24 @@ func TestSystemPlansCachedOnAnEmptyTableDoNotScanIt(t *testing.T) {
 	require.NoError(t, session.QueryRow(t.Context(), `select custom_plans::text from pg_prepared_statements where statement = $1`,
 		p.store.sql(insertGatedCommittedSQL)).Scan(&committed))
 	require.Equal(t, "0", committed, "our own transactions pin the plan too")
+}
+
+// PostgreSQL plans every execution if the generic plan looks more expensive. For Schedule, that adds half to the latency.
+func TestSystemInsertsAreNotPlannedEachTime(t *testing.T) {
+	t.Parallel()
+	p := newPlanTables(t)
+	cfg := p.pool.Config()
+	cfg.MaxConns = 1
+	session := must(pgxpool.NewWithConfig(t.Context(), cfg))
+	defer session.Close()
+	handoff := Handoff{Claimant{Token: uuid.New(), Worker: "w", Lease: time.Minute}, []string{"EMAIL"}}
+	for st, handoff := range map[statement]Handoff{insertHandedOffSQL: handoff, insertCommittedSQL: {}} {
+		for range 10 {
+			must(p.store.InsertCommitted(t.Context(), session, []NewJob{aJob()}, []int{0}, handoff, 0))
+		}
+		var planned int
+		require.NoError(t, session.QueryRow(t.Context(), `select custom_plans from pg_prepared_statements where statement = $1`,
+			p.store.sql(st)).Scan(&planned))
+		require.LessOrEqual(t, planned, 5, "handoff to %v", handoff.Channels)
+	}
 }

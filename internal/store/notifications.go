@@ -89,6 +89,8 @@ const faultOf = `case when not {checked} and i.due_at > statement_timestamp() + 
 // {handed_off} selects the jobs to insert as claimed: jobs with no explicit due time whose channel is not paused.
 // Without a Handoff it is false, and the planner drops the dependent expressions. {committing} applies the commit
 // settings of our own transactions; a separate statement would add a tenth to the cost of a small one.
+//
+// The subquery around $1 hides the number of channels. Otherwise, a custom plan looks cheaper, and every call is planned.
 var insertTemplate = `
 with clock as materialized (
     select prefix from ` + idPrefixSQL + `
@@ -106,7 +108,7 @@ with clock as materialized (
     on conflict (tenant, idempotency_key) do nothing
     returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at{options}
 ), open_channels as materialized (
-    select t.channel from unnest($1::text[]) as t(channel)
+    select t.channel from unnest((select $1::text[])) as t(channel)
      where not ` + pausedSQL("t.channel") + `
 ), in_use as materialized (
     select {rules} as rules
