@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -519,17 +520,43 @@ func (ss Suppressions) linkAddress(ctx context.Context, q store.Querier, e *stor
 }
 
 // Resubscribe reverses [Suppressions.Unsubscribe], and is safe to repeat. It keeps the recipient's other suppressions, such
-// as a complaint.
+// as a complaint. It also keeps the preferences of users with that address, and the result is then still Unsubscribed.
 func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscription, error) {
 	e, err := ss.optOut(ctx, token)
+	var stored []store.Suppression
+	if err == nil {
+		stored, err = ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Mark{}, 1)
+		err = databaseError("resubscribe", err)
+	}
 	return perform(ctx, ss.c, ownTx, action[Subscription]{
 		name: "resubscribe", check: err,
 		run: func(q store.Querier) (Subscription, error) {
-			removal := store.Removal{SuppressionFilter: optOutsLike(&e), Event: ss.c.cfg.ReportEvents}
-			_, err := ss.c.store.RemoveSuppressions(ctx, q, removal)
-			return subscriptionOf(&e, false), err
+			kept, err := ss.userOptedOut(ctx, q, &e, stored)
+			if err != nil {
+				return Subscription{}, err
+			}
+			removal := store.Removal{SuppressionFilter: optOutsLike(&e), Event: ss.c.cfg.ReportEvents, Silent: kept}
+			_, err = ss.c.store.RemoveSuppressions(ctx, q, removal)
+			return subscriptionOf(&e, kept), err
 		},
 	})
+}
+
+// userOptedOut reports whether a user's preference stops a link's category. The link has only a hash, so the address comes from
+// its job or its stored entry.
+func (ss Suppressions) userOptedOut(ctx context.Context, q store.Querier, e *store.Suppression, stored []store.Suppression) (bool, error) {
+	recipient, err := ss.c.store.LockRecipient(ctx, q, e.JobID)
+	if err != nil {
+		return false, err
+	}
+	addresses := []string{address.Canonical(e.Channel, recipient), ss.c.international(e.Channel, recipient)}
+	for _, s := range stored {
+		addresses = append(addresses, s.Address)
+	}
+	var job store.Claimed
+	job.Tenant, job.Channel, job.Category = e.Tenant, e.Channel, e.Category
+	chosen, err := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &e.Tenant, Addresses: addresses})
+	return slices.ContainsFunc(chosen, func(o store.Suppression) bool { return suppression.Blocks(&o, &job, false) }), err
 }
 
 // optOut returns the entry that a token describes, without its address.

@@ -31,6 +31,7 @@ var (
 	confirmPage      = page{status: http.StatusOK, Title: "page.confirm.title", Text: "page.confirm.text", Action: "unsubscribe"}
 	unsubscribedPage = page{status: http.StatusOK, Title: "page.unsubscribed.title", Text: "page.unsubscribed.text", Action: "undo"}
 	undonePage       = page{status: http.StatusOK, Title: "page.subscribed.title", Text: "page.undone.text", Action: "unsubscribe"}
+	keptPage         = page{status: http.StatusOK, Title: "page.unsubscribed.title", Text: "page.kept.text"}
 )
 
 func errorPage(status int) page {

@@ -76,7 +76,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
-		return h.run(r, h.list.Subscription, confirmPage)
+		return h.run(r, h.list.Subscription, confirmPage, unsubscribedPage)
 	case http.MethodPost:
 	default:
 		return errorPage(http.StatusMethodNotAllowed)
@@ -90,13 +90,13 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 	// Mail clients encode the one-click body in several ways, so every other body unsubscribes. Middleware may already
 	// have consumed the form.
 	if form, _ := url.ParseQuery(string(body)); cmp.Or(form.Get("action"), r.PostForm.Get("action")) == "undo" {
-		return h.run(r, h.list.Resubscribe, undonePage)
+		return h.run(r, h.list.Resubscribe, undonePage, keptPage)
 	}
-	return h.run(r, h.list.Unsubscribe, confirmPage)
+	return h.run(r, h.list.Unsubscribe, confirmPage, unsubscribedPage)
 }
 
-// run applies an action to the request's token. subscribed is the page for a recipient who is subscribed afterwards.
-func (h *handler) run(r *http.Request, action func(context.Context, string) (notifyq.Subscription, error), subscribed page) page {
+// run applies an action to the request's token, and returns the page for the resulting state.
+func (h *handler) run(r *http.Request, action func(context.Context, string) (notifyq.Subscription, error), subscribed, unsubscribed page) page {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	if h.connections.Acquire(ctx, 1) != nil {
@@ -113,7 +113,7 @@ func (h *handler) run(r *http.Request, action func(context.Context, string) (not
 		}
 		return errorPage(http.StatusServiceUnavailable)
 	case s.Unsubscribed:
-		return unsubscribedPage.about(s)
+		return unsubscribed.about(s)
 	}
 	return subscribed.about(s)
 }

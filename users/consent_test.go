@@ -3,7 +3,10 @@ package users_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/unsubscribe"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -372,4 +376,30 @@ func (a *app) finishPurge(tenant string) {
 		advanced, err = core.Of(a.queue).Store.ContinuePurge(a.t.Context(), a.pool, tenant)
 		require.NoError(a.t, err)
 	}
+}
+
+func TestUndoOnAnAddressLinkSaysThatAUsersOptOutRemains(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.worker.UnsubscribeURL = "https://example.com/unsubscribe"
+	require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, op))
+	a.put(person("ann", home))
+	require.Equal(t, []string{"address"}, a.reached(home))
+	post := func(form string) string {
+		w := httptest.NewRecorder()
+		r := httptest.NewRequest(http.MethodPost, a.provider.Deliveries()[0].UnsubscribeURL, strings.NewReader(form))
+		unsubscribe.Handler(a.queue, unsubscribe.Options{}).ServeHTTP(w, r)
+		return w.Body.String()
+	}
+	a.prefer("ann", email, false)
+	post("")
+	require.Contains(t, post("action=undo"), "An account with this address has turned off news emails.")
+	require.Empty(t, a.reached(home))
+	_, removed := a.consentEvents()
+	require.Zero(t, removed)
+
+	a.prefer("ann", email, true)
+	post("")
+	require.Contains(t, post("action=undo"), "We cancelled your request")
+	require.Equal(t, []string{"address"}, a.reached(home))
 }
