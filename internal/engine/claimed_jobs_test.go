@@ -54,6 +54,9 @@ func TestOnlyProbesPassAnOpenCircuit(t *testing.T) {
 	require.Len(t, cj.all, 2, "its release is still to be written")
 	cj.removeRecorded([]outcome{{job: a}})
 	require.Zero(t, cj.byChannel["A"].claimed)
+	newest := jobOf("A", 2)
+	newest.newest = true
+	require.Equal(t, []*Job{newest}, cj.put([]*Job{newest}, now), "it shares a queue with the probes, and would block them")
 	probe := jobOf("A", 2)
 	probe.probe, probe.provider = true, cj.byChannel["A"].providers[0]
 	require.Empty(t, cj.put([]*Job{probe}, now))

@@ -131,8 +131,8 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 	switch target.Restriction = target.provider.breaker.Restriction(j.traits, priority, now); {
 	case j.probe:
 		target.Restriction = breaker.Restriction{Slow: target.Slow}
-	case j.newest:
-		target.Restricted, target.Wait = false, target.Wait && !target.Ineffective
+	case j.newest: // in an open circuit it must be released, because probes would wait behind it
+		target.Restricted, target.Wait = target.Open, target.Wait && !target.Ineffective
 	default:
 		target.Restricted = target.Restricted || target.provider.capped
 	}
