@@ -109,7 +109,12 @@ func (r *runner) addDevice(ctx context.Context, s step) error {
 	if owner := r.current().owner(u.tenant, to); owner.id != "" && owner != u {
 		r.reach("a device changes its owner")
 	}
-	if r.hasHeld(func(old settings) bool { return old.sharedWith(u, "PUSH", to) }) { // the unsubscribes may be another user's
+	var owned bool
+	hadOtherOwner := r.hasHeld(func(old settings) bool { // an erased user with the same ID is another one
+		owned = owned || old.owner(u.tenant, to) == u
+		return old.sharedWith(u, "PUSH", to) || owned && !old.knows(u)
+	})
+	if hadOtherOwner { // the unsubscribes may be theirs
 		for _, name := range append([]string{""}, categories...) {
 			r.note(ctx, "unsuppress tenant=%s to=%s channel=PUSH category=%s reason=unsubscribe", u.tenant, to, name)
 		}
