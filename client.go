@@ -126,6 +126,7 @@ type Client struct {
 
 	registrations *atomic.Int32                                                        // running calls of Register
 	missingFiles  *atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)] // set by package users
+	directory     *atomic.Value                                                        // see core.Parts
 
 	unusedConversions *sync.Map // the keys of cfg.Recipients that a warning has named
 }
@@ -180,6 +181,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
+	c.directory = new(atomic.Value)
 	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)])
 	c.unusedConversions = new(sync.Map)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}

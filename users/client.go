@@ -100,6 +100,7 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	if cfg.Templates != nil {
 		parts.MissingFiles.Store(new(c.missingFiles))
 	}
+	parts.Directory.Store(directory{c})
 	c.warnOfURL(context.Background(), "configure users")
 	return c, nil
 }

@@ -122,11 +122,11 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 		return view{}, err
 	}
 	var changes []Preference
-	action, status := form.Get("action"), http.StatusOK
+	action, status, source := form.Get("action"), http.StatusOK, fromLink
 	switch p := findPreference(list, linked); {
 	case form == nil:
 	case action == "save":
-		changes = formChanges(form)
+		changes, source = formChanges(form), fromPage
 	case p == nil:
 		return view{}, invalid("action", "must be save")
 	case p.Essential:
@@ -135,7 +135,7 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 		changes = []Preference{{Category: p.Category, Channel: p.Channel, Enabled: action == "undo"}}
 	}
 	if len(changes) > 0 {
-		if list, err = s.c.setPreferences(ctx, s.id, linked, changes); err != nil {
+		if list, err = s.c.setPreferences(ctx, s.id, source, linked, changes); err != nil {
 			return view{}, err
 		}
 	}

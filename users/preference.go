@@ -49,6 +49,16 @@ type Preference struct {
 	ChannelOff bool `json:"channelOff,omitempty"`
 }
 
+// Values of user_preferences.source. Store.KeepOptOuts writes fromAddress.
+const (
+	fromAPI     = "api"
+	fromImport  = "import"
+	fromToken   = "token"
+	fromPage    = "page"
+	fromLink    = "link"
+	fromAddress = "address"
+)
+
 // subject is what a preference or a link is about.
 type subject struct {
 	category string
@@ -322,10 +332,10 @@ func (c *Client) preferences(ctx context.Context, id string, linked subject) (li
 // Preference.Blocked. A change on a channel with an address causes the event [notifyq.TopicSuppressionAdded] or
 // [notifyq.TopicSuppressionRemoved], as an unsubscribe link does.
 func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
-	return c.setPreferences(ctx, id, subject{}, changes)
+	return c.setPreferences(ctx, id, fromAPI, subject{}, changes)
 }
 
-func (c *Client) setPreferences(ctx context.Context, id string, linked subject, changes []Preference) (list []Preference, err error) {
+func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference) (list []Preference, err error) {
 	if err := c.checkID("ID", id); err != nil {
 		return nil, err
 	}
@@ -349,7 +359,7 @@ func (c *Client) setPreferences(ctx context.Context, id string, linked subject, 
 		if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
 			return err
 		}
-		if err := c.storePreferences(ctx, q, ref, wanted); err != nil {
+		if err := c.storePreferences(ctx, q, ref, source, wanted); err != nil {
 			return err
 		}
 		if err := c.updateSuppressions(ctx, q, before, wanted, contacts); err != nil {
@@ -405,11 +415,12 @@ func checkChanges(prefix string, list, changes []Preference) (wanted []Preferenc
 
 const (
 	storePreferencesSQL = `
-insert into @user_preferences (tenant, ref, category, channel, enabled, changed_at)
-select $1::text, $2::uuid, x.category, x.channel, x.enabled::boolean, x.now
-  from (select unnest($3::text[]) as category, unnest($4::text[]) as channel, unnest($5::text[]) as enabled,
+insert into @user_preferences (tenant, ref, category, channel, enabled, changed_at, source, source_at)
+select $1::text, $2::uuid, x.category, x.channel, x.enabled::boolean, x.now, $3::text, x.now
+  from (select unnest($4::text[]) as category, unnest($5::text[]) as channel, unnest($6::text[]) as enabled,
                statement_timestamp() as now offset 0) x
-on conflict (tenant, ref, category, channel) do update set enabled = excluded.enabled, changed_at = excluded.changed_at
+on conflict (tenant, ref, category, channel) do update
+   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
 returning 1`
 
 	// A stored "on" would be the latest choice for every category, and so would reverse their opt-outs.
@@ -417,7 +428,7 @@ returning 1`
 delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.')`
 )
 
-func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid.UUID, wanted []Preference) error {
+func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid.UUID, source string, wanted []Preference) error {
 	if err := c.showDue(ctx, q, ref); err != nil { // items that are already due follow the earlier choice
 		return err
 	}
@@ -432,7 +443,7 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 	if rows == nil {
 		return nil
 	}
-	return c.exec(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref)...)
+	return c.exec(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref, source)...)
 }
 
 // lifts reports whether the choice p removes an entry of the contact k.

@@ -228,10 +228,13 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 // An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel, or of a past address. Opt-outs get
 // distinct times, by which the suppression list is paged.
 const importPreferencesSQL = `
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at)
-select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else clock_timestamp() end
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at)
+select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else clock_timestamp() end,
+       '` + fromImport + `'::text, clock_timestamp()
   from unnest($2::text[], $3::text[], $4::text[], $5::text[]) x (ref, category, channel, enabled)
-on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at where p.enabled and not excluded.enabled
+on conflict (tenant, ref, category, channel) do update
+   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
+ where p.enabled and not excluded.enabled
 returning 1`
 
 func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow) error {

@@ -100,9 +100,11 @@ with kept as materialized (
               from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (ref, category, channel, at) group by 1, 2, 3 order by 1, 2, 3) x
      cross join lateral (select u.tenant, u.ref from @users u where u.ref = x.ref and not u.erasing for key share) u
 )
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at)
-select k.tenant, k.ref, k.category, k.channel, false, k.at from kept k
-on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at where p.changed_at < excluded.changed_at
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at)
+select k.tenant, k.ref, k.category, k.channel, false, k.at, 'address'::text, k.at from kept k
+on conflict (tenant, ref, category, channel) do update
+   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
+ where p.changed_at < excluded.changed_at
 returning 1`)
 )
 

@@ -331,6 +331,11 @@ func (s *Store) Reveal(ctx context.Context, q Querier, id uuid.UUID, tenant *str
 	if err != nil || tag.RowsAffected() == 0 {
 		return nil, err
 	}
+	return s.JobWithPayload(ctx, q, id)
+}
+
+// JobWithPayload is Reveal for a caller that has checked the tenant and written its own audit entry.
+func (s *Store) JobWithPayload(ctx context.Context, q Querier, id uuid.UUID) ([]Revealed, error) {
 	var packed bool
 	found, err := collect(ctx, q, s.sql(revealSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) (Revealed, error) {
 		var r Revealed

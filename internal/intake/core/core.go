@@ -28,6 +28,8 @@ type Parts struct {
 
 	// MissingFiles is called by the health report, if it is set.
 	MissingFiles *atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)]
+	// Directory holds the person.Directory of package users, which the console must not import.
+	Directory *atomic.Value
 
 	// DatabaseError maps an error to one that is safe to log. Errors of the root package pass through.
 	DatabaseError func(what string, err error) error

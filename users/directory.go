@@ -1,0 +1,4 @@
+package users
+
+// directory serves the console.
+type directory struct{ *Client }
