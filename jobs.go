@@ -301,6 +301,7 @@ type AuditEntry struct {
 	Channel                   Channel
 	Group, Category, Endpoint string
 	KeyName                   string // of an API key
+	User                      string // whose data was revealed or exported; empty once they are erased
 }
 
 // AuditParams holds the filters and pagination options for [Client.AuditLog]. An entry must match all filters exactly.
@@ -363,7 +364,7 @@ func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry
 func (c *Client) auditEntry(r *store.AuditEntry) AuditEntry {
 	e := AuditEntry{
 		At: utc(r.At), Action: r.What, AllTenants: r.Tenant == nil, Affected: r.Affected, JobID: r.JobID, EventID: r.EventID,
-		Channel: Channel(r.Channel), Group: r.Group, Category: r.Category, Endpoint: r.Endpoint, KeyName: r.KeyName,
+		Channel: Channel(r.Channel), Group: r.Group, Category: r.Category, Endpoint: r.Endpoint, KeyName: r.KeyName, User: r.User,
 	}
 	if r.Tenant != nil {
 		e.Tenant = *r.Tenant

@@ -19,6 +19,7 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"cancel": {text: "Job cancelled"}, "redrive": {text: "Job redriven"}, "send_now": {text: "Job made due"},
 	"cancel_many": {"Jobs cancelled in bulk", "job"}, "redrive_many": {"Jobs redriven in bulk", "job"},
 	"reveal": {text: "Personal data revealed"}, "erase": {"Recipient erased", "job"},
+	"reveal_user": {text: "User revealed"}, "export_user": {text: "User exported"},
 	"pause": {text: "Channel paused"}, "resume": {text: "Channel resumed"},
 	"pause_group": {text: "Group paused"}, "resume_group": {text: "Group resumed"}, "cancel_group": {text: "Group cancelled"},
 	"pause_group_in_all_tenants": {"Group paused everywhere", "tenant"}, "resume_group_in_all_tenants": {"Group resumed everywhere", "tenant"},
@@ -57,6 +58,7 @@ func (e auditRow) Subject() string {
 	add("Category", e.Category)
 	add("Endpoint", e.Endpoint)
 	add("Key", e.KeyName)
+	add("User", maskedReason(e.User))
 	if e.EventID != uuid.Nil {
 		add("Event", e.EventID.String())
 	}

@@ -168,7 +168,7 @@ type AuditEntry struct {
 	Affected       int
 	Operation
 
-	Channel, Group, Category, Endpoint, KeyName string
+	Channel, Group, Category, Endpoint, KeyName, User string
 }
 
 // AuditFilter selects audit log entries. A zero field matches all.
@@ -184,7 +184,7 @@ const AuditScan = 20_000
 const auditLogTemplate = `
 select o.matches, o.n = $6::int, o.id, o.at, o.what, o.actor, o.reason, o.tenant, o.job_id, o.event_id, o.affected,
        coalesce(o.channel, ''), coalesce(o.group_name, ''), coalesce(o.category, ''), coalesce(o.endpoint, o.tenant_endpoint, ''),
-       coalesce(o.key_name, '')
+       coalesce(o.key_name, ''), coalesce((select u.id from @users u where u.ref = o.user_ref and not u.erasing), '')
   from (select o.*, $3::text in ('', o.what) and $4::text in ('', o.actor) as matches, row_number() over (order by {order}) as n
           from (select * from @operations o where {older} order by {order} limit $6::int) o) o
  where o.matches or o.n = $6::int
@@ -209,7 +209,7 @@ func (s *Store) AuditLog(ctx context.Context, pool *pgxpool.Pool, f AuditFilter,
 			var e AuditEntry
 			var matches, endsScan bool
 			err := row.Scan(&matches, &endsScan, &e.ID, timeScanner{&e.At}, &e.What, &e.By.Actor, &e.By.Reason, &e.Tenant, &e.JobID, &e.EventID,
-				&e.Affected, &e.Channel, &e.Group, &e.Category, &e.Endpoint, &e.KeyName)
+				&e.Affected, &e.Channel, &e.Group, &e.Category, &e.Endpoint, &e.KeyName, &e.User)
 			if matches {
 				found = append(found, e)
 			}
