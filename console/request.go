@@ -50,6 +50,7 @@ type view struct {
 	Section     string // the active navigation item
 	Viewer      Viewer
 	SignOut     string
+	Users       bool // the viewer can open users' pages
 	NeedsReason bool // changes require a reason
 	Notice      string
 	Warning     string // the last action probably missed its target
