@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,6 +19,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
@@ -65,7 +67,8 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // from operators' reasons, and deletes any [Hold] on it. Neither the jobs nor their fallbacks are retried, or can be redriven.
 //
 // A [Suppression] for a dead address is deleted. Any other keeps only a keyed hash, so an opt-out still applies.
-// Once nothing is in flight, a Recipient is also removed from the contacts in package users.
+// Once nothing is in flight, a Recipient is also removed from the contacts in package users. Its users remain, and a warning
+// names them; see [Client.WithWarnings].
 //
 // Statuses and events are kept. Idempotency keys stay in the database, so that a repeated request sends nothing, but the
 // recipient and the user are masked in Job.IdempotencyKey.
@@ -100,10 +103,39 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 func (c *Client) warnIfUserStored(ctx context.Context, tenant, user string) error {
 	stored, err := c.store.UserStored(ctx, c.pool, tenant, user)
 	if stored {
-		c.reportWarnings(ctx, "erase", "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "+
-			"Erase them with POST /users/{user}/erase, or with Erase in package users.")
+		c.reportWarnings(ctx, "erase", "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "+howToEraseUsers)
 	}
 	return err
+}
+
+const howToEraseUsers = "Erase them with notifyq users erase, on their page in the console, with POST /users/{user}/erase, or with Erase in package users."
+
+// warnOfUsers names the stored users of a recipient. It must precede the erasure, after which the address no longer finds them.
+func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *string) error {
+	const most = 20
+	var addresses, names []string
+	for _, text := range spellings {
+		addresses = append(addresses, c.suppressionAddresses(text)...)
+	}
+	found, err := c.store.UsersOfAddresses(ctx, c.pool, addresses, tenant, most+1)
+	if err != nil || len(found) == 0 {
+		return err
+	}
+	for i, u := range found {
+		name := strconv.Quote(mask.Key(u.ID, ""))
+		if i == most {
+			name = "and more"
+		} else if u.Tenant != "" {
+			name += " in tenant " + strconv.Quote(u.Tenant)
+		}
+		names = append(names, name)
+	}
+	text := "This erases only the address. Its users keep their names, other contacts, preferences and inboxes"
+	if ctx.Value(warningsKey{}) != nil { // the log gets no IDs
+		text += ": " + strings.Join(names, ", ")
+	}
+	c.reportWarnings(ctx, "erase", text+". "+howToEraseUsers)
+	return nil
 }
 
 func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *string) (Erased, error) {
@@ -113,7 +145,11 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 		return Erased{}, err
 	case len(found.numbers) > 1:
 		return Erased{}, invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
-	case p.DryRun:
+	}
+	if err := c.warnOfUsers(ctx, append([]string{p.Recipient}, found.numbers...), tenant); err != nil {
+		return Erased{}, err
+	}
+	if p.DryRun {
 		return c.countErasable(ctx, found.filter())
 	}
 	return c.eraseSpellings(ctx, p, tenant, found)

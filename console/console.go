@@ -66,6 +66,9 @@ type Viewer struct {
 	Tenant *string
 	// NoReveal prevents the user from revealing recipients, payloads and unmasked errors.
 	NoReveal bool
+	// MayViewUsers shows the people that package users stores, with their contacts, preferences and notices. The console's
+	// client must be the one that was given to users.New, or App.Queue.
+	MayViewUsers bool
 }
 
 // errNoActor denies access if Options.Viewer is nil or returns an empty Actor.
@@ -107,6 +110,7 @@ func (s *site) routes() map[string]func(*request) error {
 	routes := s.jobRoutes()
 	maps.Copy(routes, s.controlRoutes())
 	maps.Copy(routes, s.webhookRoutes())
+	maps.Copy(routes, userRoutes())
 	return routes
 }
 
@@ -175,6 +179,20 @@ func (s *site) controlRoutes() map[string]func(*request) error {
 		"POST /channels/{channel}/pause":   allTenants(operate(s.pauseChannel)),
 		"POST /channels/{channel}/resume":  allTenants(operate(s.resumeChannel)),
 		"GET /channels/{channel}/{action}": redirectUp(2),
+	}
+}
+
+// userRoutes name a user by a random reference, because an application may use addresses as IDs.
+func userRoutes() map[string]func(*request) error {
+	return map[string]func(*request) error{
+		"GET /users":                listUsers,
+		"POST /users":               listUsers,
+		"GET /users/{ref}":          onUser(func(u *userRequest) error { return u.show(false) }),
+		"POST /users/{ref}/reveal":  onUser((*userRequest).reveal),
+		"POST /users/{ref}/export":  onUser((*userRequest).export),
+		"POST /users/{ref}/erase":   operate(onUser((*userRequest).eraseUser)),
+		"GET /users/{ref}/{action}": redirectUp(1),
+		"GET /jobs/{id}/user":       userOfJob,
 	}
 }
 

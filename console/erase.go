@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/person"
 )
 
 var errErased = &pageError{http.StatusConflict, "This job is already erased", "To erase the recipient's other jobs, select “Erase a recipient” on the Activity page."}
@@ -15,6 +16,8 @@ type erasePage struct {
 	Who, Scope string
 	Result     *notifyq.Erased // nil until the recipient is known
 	Done       bool
+	Users      []userRow // who have the address, and remain
+	tenant     *string
 }
 
 func (s *site) eraseForm(req *request) error {
@@ -29,7 +32,7 @@ func (s *site) eraseRecipient(req *request) error {
 		return err
 	}
 	p := notifyq.EraseParams{Recipient: f.text("Recipient"), Tenant: f.Get("Tenant")}
-	page := erasePage{formData: f, Who: p.Recipient, Scope: "all tenants"}
+	page := erasePage{formData: f, Who: p.Recipient, Scope: "all tenants", tenant: optional(p.Tenant)}
 	switch {
 	case req.viewer.Tenant != nil:
 		page.Scope = tenantScope(*req.viewer.Tenant)
@@ -56,10 +59,10 @@ func (s *site) eraseJobRecipient(req *request) error {
 	if !job.ErasedAt.IsZero() {
 		return errErased
 	}
-	page := erasePage{formData: f, Who: maskedRecipient(job.Recipient), Scope: tenantScope(job.Tenant)}
+	page := erasePage{formData: f, Who: maskedRecipient(job.Recipient), Scope: tenantScope(job.Tenant), tenant: &job.Tenant}
 	client := s.client.ForTenant(job.Tenant)
 	if job.Tenant == "" && req.viewer.Tenant == nil && req.holdsAllJobs(client, job.Recipient) {
-		client, page.Scope = s.client, "all tenants" // also scrubs the reasons for pauses and other global operations
+		client, page.Scope, page.tenant = s.client, "all tenants", nil // also scrubs the reasons for pauses and other global operations
 	}
 	return req.erase(client, notifyq.EraseParams{Recipient: job.Recipient}, page)
 }
@@ -88,6 +91,9 @@ func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page er
 		}
 		title = "Recipient erased"
 		defer req.shared.invalidate()
+	}
+	if page.Users, _, err = req.findUsers(page.tenant, person.ListParams{Search: p.Recipient}); err != nil {
+		return err
 	}
 	p.DryRun = !page.Done
 	erased, err := client.Erase(req.ctx(), p)

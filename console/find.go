@@ -3,10 +3,12 @@ package console
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/person"
 )
 
 // maxExplained limits the Explain queries per page of results.
@@ -16,6 +18,7 @@ const maxExplained = 10
 type found struct {
 	Query     string // the search term
 	Jobs      jobRows
+	Users     []userRow
 	Next      string    // the cursor of the next page
 	Paged     bool      // newer jobs may match
 	ScannedTo time.Time // set if the scan stopped before the page was full
@@ -40,7 +43,15 @@ func (s *site) find(req *request) error {
 	if err != nil && (cursor != "" || !isInvalid(err)) { // an invalid term matches no job
 		return err
 	}
-	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" {
+	if cursor == "" {
+		if f.Users, _, err = req.findUsers(nil, person.ListParams{Search: f.Query}); err != nil {
+			return err
+		}
+	}
+	if len(f.Users) == 1 && !slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != f.Users[0].ID || j.Tenant != f.Users[0].Tenant }) {
+		return req.redirect(f.Users[0].URL())
+	}
+	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" && f.Users == nil {
 		return req.redirect("jobs/" + page.Jobs[0].ID.String())
 	}
 	f.Jobs, f.Next, f.ScannedTo = rowsOf(page.Jobs), page.Next, page.ScannedTo

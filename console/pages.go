@@ -19,7 +19,7 @@ type pages map[string]func() *template.Template
 
 // parsePages parses each page with the shared layout. The templates are embedded, so an error is a bug and panics.
 func parsePages() pages {
-	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(files, "pages/frame.html", "pages/parts.html"))
+	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(files, "pages/frame.html", "pages/parts.html", "pages/userlist.html"))
 	entries, err := files.ReadDir("pages")
 	if err != nil {
 		panic(err)

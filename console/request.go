@@ -61,13 +61,19 @@ type view struct {
 	tagger func() tagger // loads on first use
 }
 
+// WithReason returns the view for a form that always requires a reason.
+func (v view) WithReason() view {
+	v.NeedsReason = true
+	return v
+}
+
 // render writes a page. Page names appear in the console.page_broken log event, so they must not change.
 func (req *request) render(status int, page, title string, data any) {
 	section, _, _ := strings.Cut(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
 	shown := view{
 		Title: title, Name: req.options.Name, Root: req.root(), Section: section, Viewer: req.viewer, SignOut: req.options.SignOut,
 		NeedsReason: req.options.RequireReason, Notice: notices[req.r.URL.Query().Get("done")], Now: time.Now(), Data: data,
-		Submitted: req.r.PostForm, Warning: req.warning(),
+		Submitted: req.r.PostForm, Warning: req.warning(), Users: req.directory() != nil,
 		tagger: sync.OnceValue(req.loadTagger),
 	}
 	var body bytes.Buffer
@@ -106,6 +112,7 @@ var notices = map[string]string{
 	"limits-saved":      "Limits saved.",
 	"tenant-paused":     "Tenant paused. Attempts that have already started will finish.",
 	"tenant-resumed":    "Tenant resumed.",
+	"user-erased":       "User erased.",
 	"suppressed":        "Address suppressed.",
 	"unsuppressed":      "Suppression removed.",
 	"enabled":           "Endpoint enabled. Its parked events were redriven.",

@@ -33,6 +33,11 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 	if named != "" && id.AllTenants && (scope == ScopeSchedule || id.allows(scope)) {
 		scope = ScopeTenants
 	}
+	for _, further := range e.also {
+		if id.allows(scope) {
+			scope = Scope(further)
+		}
+	}
 	switch {
 	case auth.Presented(r) == "" && new(http.CrossOriginProtection).Check(r) != nil:
 		return forbidden(codeCrossOrigin, "Cross-origin browser requests must use a bearer token.")
@@ -45,7 +50,7 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 	case !id.AllTenants && (e.allTenants || e.sharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available()):
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
-	c.client, c.actor, c.allTenants = a.cfg.Client, id.Actor, id.AllTenants
+	c.client, c.actor, c.allTenants, c.actsForTenants = a.cfg.Client, id.Actor, id.AllTenants, id.allows(ScopeTenants)
 	if !id.AllTenants {
 		c.client, c.tenant = c.client.ForTenant(id.Tenant), id.Tenant
 	}

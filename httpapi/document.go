@@ -87,7 +87,7 @@ func (timeSchema) Schema(huma.Registry) *huma.Schema {
 // document builds an endpoint's OpenAPI operation.
 func (a *apiHandler) document(e endpoint) *huma.Operation {
 	op := e.op
-	op.Description = strings.TrimSpace(op.Description + " Required scope: " + string(e.scope) + ".")
+	op.Description = strings.TrimSpace(op.Description + " Required scope: " + strings.Join(append([]string{string(e.scope)}, e.also...), " and ") + ".")
 	if e.allTenants {
 		op.Description += " Requires a key with access to all tenants."
 	}

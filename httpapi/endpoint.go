@@ -23,6 +23,7 @@ import (
 type endpoint struct {
 	op    huma.Operation // method, path, ID and description
 	scope Scope
+	also  []string // further scopes that are required
 	// allTenants rejects callers that are restricted to a tenant.
 	allTenants bool
 	// sharedWithTenants is like allTenants, unless tenants can have webhook endpoints.
@@ -65,6 +66,8 @@ type call struct {
 	response http.ResponseWriter // set only for a transfer
 	// allTenants means that the caller is not restricted to a tenant.
 	allTenants bool
+	// actsForTenants means that the caller has ScopeTenants.
+	actsForTenants bool
 	// tenant is the one that the caller is restricted to.
 	tenant string
 	// checkItems means that the body is a well-formed batch, but not strict JSON.

@@ -47,15 +47,17 @@ func (a *apiHandler) endpointOf(r *route.Route) endpoint {
 			if named != "" && !c.allTenants && named != c.tenant {
 				return reply{}, invalidRequest("tenant", "must match the client's tenant")
 			}
+			file := &httpserver.Download{To: c.response, Name: "export.json", MediaType: "application/json"}
 			body, err := r.Serve(ctx, &route.Call{
 				Request: c.request, Query: c.query, Actor: c.actor, Tenant: cmp.Or(named, c.tenant),
+				AnyTenant: c.actsForTenants && named == "", Download: file,
 				Decode: func(into any) error { return a.decodeModel(c.body, r.Channels, reflect.ValueOf(into).Elem()) },
 				Limit:  func() (int, error) { return readLimit(c.query) },
 			})
-			return reply{body: body}, err
+			return reply{body: body, sent: r.Download}, file.End(ctx, err)
 		},
 	}
-	e.slow = r.Slow
+	e.slow, e.transfer, e.also = r.Slow, r.Download, r.Also
 	for _, p := range r.Query {
 		e.query = append(e.query, parameter{p.Name, p.Doc, p.Schema})
 	}

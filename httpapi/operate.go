@@ -432,6 +432,7 @@ func listAuditLog(ctx context.Context, c *call) (reply, error) {
 			At: api.At(e.At), Action: e.Action, Actor: api.Text(e.Actor), Reason: api.Text(e.Reason), Tenant: api.Text(e.Tenant),
 			AllTenants: e.AllTenants, Affected: e.Affected, JobID: api.OptionalID(e.JobID), EventID: api.OptionalID(e.EventID), Channel: api.Text(e.Channel),
 			Group: api.Text(e.Group), Category: api.Text(e.Category), Endpoint: api.Text(e.Endpoint), KeyName: api.Text(e.KeyName),
+			User: api.Text(e.User),
 		}
 	}
 	return reply{body: body}, err

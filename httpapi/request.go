@@ -143,22 +143,6 @@ func checkCSVType(r *http.Request) error {
 	return nil
 }
 
-// csvDownload sets its headers on the first write, so that an earlier error still gets an ordinary error response.
-type csvDownload struct {
-	w       http.ResponseWriter
-	name    string
-	started bool
-}
-
-func (d *csvDownload) Write(b []byte) (int, error) {
-	if !d.started {
-		d.started = true
-		d.w.Header().Set("Content-Type", "text/csv; charset=utf-8")
-		d.w.Header().Set("Content-Disposition", `attachment; filename="`+d.name+`"`)
-	}
-	return d.w.Write(b)
-}
-
 // parameter describes a query parameter.
 type parameter struct {
 	name   string

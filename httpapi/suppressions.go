@@ -332,13 +332,8 @@ func (a *apiHandler) exportSuppressions(ctx context.Context, c *call) (reply, er
 	if err := cmp.Or(err, readTimeParameter(c.query, "since", &f.Since), readTimeParameter(c.query, "until", &f.Until)); err != nil {
 		return reply{}, err
 	}
-	file := &csvDownload{w: c.response, name: "suppressions.csv"}
-	err = suppressioncsv.Export(ctx, c.client, file, f)
-	if err != nil && file.started {
-		httpserver.Explain(ctx, store.Describe(err))
-		panic(http.ErrAbortHandler) // a partial file must not look complete
-	}
-	return reply{sent: true}, err
+	file := &httpserver.Download{To: c.response, Name: "suppressions.csv", MediaType: "text/csv; charset=utf-8"}
+	return reply{sent: true}, file.End(ctx, suppressioncsv.Export(ctx, c.client, file, f))
 }
 
 func readSuppressionType(query url.Values, into *notifyq.SuppressionReason) error {

@@ -1,4 +1,145 @@
 package users
 
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/person"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+type (
+	// ListParams selects the users for [Client.List].
+	ListParams = person.ListParams
+	// UserPage is a page of users.
+	UserPage = person.UserPage
+	// UserSummary is a user with their tenant, addresses and devices.
+	UserSummary = person.UserSummary
+	// Contact is an address or a device.
+	Contact = person.Contact
+)
+
+const maxSearchBytes = 2048
+
+// The lists return up to $3 users after the tenant $1 and the ID $2.
+const (
+	summarySQL = `u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing`
+
+	oneUserSQL     = `select ` + summarySQL + ` from @users u where u.tenant = $1 and u.id = $2`
+	tenantUsersSQL = `select ` + summarySQL + ` from @users u where u.tenant = $1 and u.id > $2 order by u.id limit $3`
+	allUsersSQL    = `select ` + summarySQL + ` from @users u where (u.tenant, u.id) > ($1::text, $2::text) order by u.tenant, u.id limit $3`
+	// $4 is true for all tenants.
+	searchUsersSQL = `
+select ` + summarySQL + `
+  from (select * from (select u.ref, u.tenant from @users u where u.id = any(array[$5::text]) and octet_length(u.id) > 0 order by u.id offset 0) u
+        union
+        select * from (select k.ref, k.tenant from @user_contacts k where k.canonical = any($6::text[]) order by k.canonical offset 0) k) x
+ cross join lateral (select * from @users u where u.ref = x.ref offset 0) u
+ where ($4::boolean or x.tenant = $1::text) and (u.tenant, u.id) > ($1::text, $2::text) order by u.tenant, u.id limit $3`
+
+	// $3 is true for an export.
+	userContactsSQL = `
+select x.n, c.channel, c.address, c.device, c.dead, c.registered_at, c.removed_at, case when $3::boolean then c.subscription end
+  from unnest($1::text[], $2::text[]) with ordinality x (tenant, ref, n)
+ cross join lateral (select c.*, ` + isDeadSQL + ` as dead from @user_contacts c where c.tenant = x.tenant and c.ref = x.ref::uuid offset 0) c
+ where c.removed_at is null or $3::boolean order by c.device, c.channel, c.registered_at desc`
+)
+
+// List returns a page of users, or of those that a search finds. It includes users whose erasure has not finished.
+func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err error) {
+	tenant, after, err := c.checkList(&p)
+	if err != nil {
+		return page, err
+	}
+	sql, args := tenantUsersSQL, []any{tenant, after, p.Limit + 1}
+	if p.Search != "" {
+		sql, args = searchUsersSQL, append(args, p.AllTenants, p.Search, c.core.Canonicals(p.Search))
+	} else if p.AllTenants {
+		sql = allUsersSQL
+	}
+	err = c.read(ctx, "list users", func(q store.Querier) (err error) {
+		page.Items, err = c.readUsers(ctx, q, false, sql, args...)
+		return err
+	})
+	if err != nil {
+		return UserPage{}, err
+	}
+	if len(page.Items) > p.Limit {
+		last := &page.Items[p.Limit-1]
+		page.Items, page.NextCursor = page.Items[:p.Limit], base64.RawURLEncoding.EncodeToString([]byte(last.Tenant+"\n"+last.ID))
+	}
+	return page, nil
+}
+
+// checkList applies the defaults, and returns the position after which the page starts.
+func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
+	switch p.Limit = cmp.Or(p.Limit, 50); {
+	case p.Limit < 1 || p.Limit > maxUsers:
+		return "", "", invalid("Limit", "must be between 1 and 1,000")
+	case p.AllTenants && c.scoped:
+		return "", "", invalid("AllTenants", "must not be set for one tenant's client")
+	}
+	if tenant = c.tenant; p.Cursor != "" {
+		text, err := base64.RawURLEncoding.DecodeString(p.Cursor)
+		tenant, id, _ = strings.Cut(string(text), "\n")
+		if cmp.Or(err, c.checkID("", id), c.core.CheckText("", tenant, notifyq.MaxTenantBytes)) != nil || !p.AllTenants && tenant != c.tenant {
+			return "", "", invalid("Cursor", "must come from a previous page")
+		}
+	}
+	return tenant, id, c.core.CheckText("Search", p.Search, maxSearchBytes)
+}
+
+// readUsers runs a statement that selects summarySQL. An export also gets past contacts and subscriptions.
+func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sql string, args ...any) ([]UserSummary, error) {
+	all, u := []UserSummary{}, UserSummary{Contacts: []Contact{}}
+	var keys columns
+	err := c.query(ctx, q, sql, args, []any{person.Ref(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
+		all = append(all, u)
+		keys.add(u.Tenant, person.Ref(&u).String())
+		return nil
+	})
+	if err != nil || keys == nil {
+		return all, err
+	}
+	var n int
+	var k Contact
+	var registered, removed pgtype.Timestamptz
+	var subscription pgtype.Text
+	targets := []any{&n, (*string)(&k.Channel), &k.Address, &k.Device, &k.Dead, &registered, &removed, &subscription}
+	return all, c.query(ctx, q, userContactsSQL, append(keys.args(), export), targets, func() error {
+		if k.RegisteredAt, k.RemovedAt, k.Subscription = registered.Time.UTC(), removed.Time.UTC(), nil; subscription.Valid {
+			k.Subscription = json.RawMessage(subscription.String)
+		}
+		all[n-1].Contacts = append(all[n-1].Contacts, k)
+		return nil
+	})
+}
+
 // directory serves the console.
 type directory struct{ *Client }
+
+func (d directory) In(tenant string) person.Directory { return directory{d.ForTenant(tenant)} }
+
+const locateSQL = `select u.tenant, u.id from @users u where u.ref = $1::uuid`
+
+func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string, err error) {
+	err = d.read(ctx, "find user", func(q store.Querier) error {
+		return d.query(ctx, q, locateSQL, []any{ref}, []any{&tenant, &id}, nil)
+	})
+	if err == nil && id == "" {
+		err = notifyq.ErrNotFound
+	}
+	return tenant, id, err
+}
+
+func (d directory) Reveal(ctx context.Context, id string, op notifyq.Operation) error {
+	_, err := d.disclose(ctx, "reveal_user", id, op)
+	return err
+}

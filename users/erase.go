@@ -116,6 +116,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		return err
 	}
 	op.Reason = "address of an erased user" // the caller's may name the user, and only the user's erasure removes that
+	ctx, _ = c.queue.WithWarnings(ctx)      // an address's earlier owners are meant to remain
 	slices.Sort(addresses)
 	for _, address := range slices.Compact(addresses) {
 		shared, err := c.isShared(ctx, id, address)

@@ -57,7 +57,17 @@ type addressee struct {
 	jobs              []plannedJob
 	numbered          int // jobs that have been given a key
 	reached           bool
+
+	channels map[notifyq.Channel]skip
+	unserved []notifyq.Channel // of the contacts for which the notice has no payload
+	refused  []notifyq.Channel // of the contacts that a validator refused
 }
+
+// unreachedSuffix ends the key of a record whose user got nothing. No release takes that for a replay, so a repeat tries the user
+// again. Unlike a table of its own, the row is also erased and purged by earlier releases.
+const unreachedSuffix = "\n"
+
+func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 
 func (f *fanOut) run(ctx context.Context) error {
 	err := f.checkRetracted(ctx)
@@ -94,8 +104,6 @@ func (f *fanOut) expand(ctx context.Context) error {
 			return err
 		}
 	}
-	// A user who gets nothing has no record, so a repeat tries them again.
-	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool { return !a.reached && len(a.jobs) == 0 })
 	if len(f.fresh) == 0 {
 		return nil
 	}
@@ -111,7 +119,33 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if err := f.c.inboxCaps.check(ctx, f.c, f.q, items); err != nil {
 		return err
 	}
-	return f.schedule(ctx)
+	if err := f.schedule(ctx); err != nil || f.rejected == 0 {
+		return err
+	}
+	return f.recordRefusals(ctx)
+}
+
+const forgetNoticesSQL = `
+delete from @user_notices n using unnest($1::text[], $2::text[], $3::text[]) x (tenant, ref, key)
+ where n.tenant = any(array[x.tenant]) and n.ref = x.ref::uuid and n.key = x.key`
+
+// recordRefusals replaces the records of the users whose contacts were refused.
+func (f *fanOut) recordRefusals(ctx context.Context) error {
+	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool { return a.refused == nil })
+	var rows columns
+	for _, a := range f.fresh {
+		rows.add(f.c.tenant, a.ref.String(), f.n.Key)
+		a.jobs = nil
+		for channel := range a.channels {
+			if len(covered(channel, a.refused)) == max(len(a.on(channel)), 1) {
+				a.channels[channel] = skipInvalid
+			}
+		}
+	}
+	if err := f.c.exec(ctx, f.q, forgetNoticesSQL, rows.args()...); err != nil {
+		return err
+	}
+	return f.record(ctx)
 }
 
 const (
@@ -201,15 +235,15 @@ func (f *fanOut) checkTimes() error {
 
 // plan chooses a user's jobs and renders the inbox item.
 func (f *fanOut) plan(a *addressee) (err error) {
-	a.notice, a.createdAt, a.dueAt = noticeID(f.now), f.now, f.now
+	a.notice, a.createdAt, a.dueAt, a.channels = noticeID(f.now), f.now, f.now, map[notifyq.Channel]skip{}
 	if a.sendAt, a.expiresAt = f.n.timesIn(a.TimeZone); !a.sendAt.After(f.now) {
 		a.sendAt = time.Time{}
 	}
 	for i := range f.category.Via {
 		if via := &f.category.Via[i]; via.Channel == Inbox {
-			err = f.planItem(a, via)
+			a.channels[Inbox], err = f.planItem(a, via)
 		} else {
-			f.planJobs(a, via)
+			a.channels[via.Channel] = f.planJobs(a, via)
 		}
 	}
 	return err
@@ -217,6 +251,14 @@ func (f *fanOut) plan(a *addressee) (err error) {
 
 func (f *fanOut) allows(a *addressee, channel notifyq.Channel) bool {
 	return f.essential || f.chosen[a.ref].allow(f.n.Category, f.category.via(channel), channel)
+}
+
+// whyOff tells a user's own choice from the default of an opt-in channel.
+func (f *fanOut) whyOff(a *addressee, channel notifyq.Channel) skip {
+	if f.chosen[a.ref].enabled(f.n.Category, channel, true) {
+		return skipOptIn
+	}
+	return skipPreference
 }
 
 // noticeID returns a UUIDv7 with the database's time in microseconds, so that the inbox's order does not depend on callers' clocks.
@@ -229,11 +271,11 @@ func noticeID(now time.Time) uuid.UUID {
 const (
 	// A conflict waits for the other transaction, so of concurrent repeats only one stores jobs.
 	recordNoticesSQL = `
-insert into @user_notices (tenant, key, category, fingerprint, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash)
-select $1::text, $2::text, $3::text, $4::bytea, $5::text, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
-       nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex')
-  from unnest($6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[])
-       x (ref, id, created_at, due_at, content, scheduled, hash)
+insert into @user_notices (tenant, category, fingerprint, key, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash, channels)
+select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
+       nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex'), x.channels::jsonb
+  from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[])
+       x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels)
 on conflict (tenant, ref, key) do nothing
 returning ref`
 
@@ -242,7 +284,7 @@ select x.ref, n.fingerprint, n.sensitive_hash from unnest($2::text[]) x (ref)
  cross join lateral (select * from @user_notices n where n.tenant = $1 and n.ref = x.ref::uuid and n.key = $3 offset 0) n`
 )
 
-// record stores the replay records and inbox items. It drops the users whom a concurrent call has notified.
+// record stores the replay records and inbox items. It drops the users who get nothing, or whom a concurrent call has notified.
 func (f *fanOut) record(ctx context.Context) error {
 	c := f.c
 	var rows columns
@@ -252,12 +294,17 @@ func (f *fanOut) record(ctx context.Context) error {
 		if a.createdAt.After(f.now) {
 			shown, scheduled = "", shown
 		}
-		rows.add(a.ref.String(), a.notice.String(), a.createdAt.UTC().Format(time.RFC3339Nano), a.dueAt.UTC().Format(time.RFC3339Nano),
-			shown, scheduled, hex.EncodeToString(a.hash))
-		lost[a.ref.String()] = a
+		key, group, hash := f.n.Key+unreachedSuffix, "", ""
+		if !a.getsNothing() {
+			key, group, hash, lost[a.ref.String()] = f.n.Key, f.n.Group, hex.EncodeToString(a.hash), a
+		}
+		channels, _ := json.Marshal(a.channels) // strings cannot fail
+		rows.add(key, group, a.ref.String(), a.notice.String(), a.createdAt.UTC().Format(time.RFC3339Nano), a.dueAt.UTC().Format(time.RFC3339Nano),
+			shown, scheduled, hash, string(channels))
 	}
+	f.fresh = slices.DeleteFunc(f.fresh, (*addressee).getsNothing)
 	var ref string
-	err := c.query(ctx, f.q, recordNoticesSQL, rows.args(c.tenant, f.n.Key, f.n.Category, f.fingerprint, f.n.Group), []any{&ref}, func() error {
+	err := c.query(ctx, f.q, recordNoticesSQL, rows.args(c.tenant, f.n.Category, f.fingerprint), []any{&ref}, func() error {
 		delete(lost, ref)
 		return nil
 	})

@@ -40,24 +40,31 @@ func jobsFor(a *addressee, via *Via, contacts, fallbacks []*contact) (jobs []pla
 	return jobs
 }
 
-func (f *fanOut) planJobs(a *addressee, via *Via) {
+// planJobs returns why via.Channel is skipped, if it is. It notes the same for a fallback that may be needed.
+func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	if f.outdated {
-		return
+		return skipReplaced
 	}
 	due := cmp.Or(a.sendAt, f.now).Add(via.Delay)
 	// One channel's delay or one user's zone must not make the whole notice invalid.
 	if (f.n.Local || via.Delay > 0) && !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin)) {
-		return
+		return skipExpired
 	}
 	// A job that waits is stored even if its channel is off, because the preference at that time decides. An opt-in channel
 	// needs consent now, because its default is lost if the category changes.
 	decided := due.Equal(f.now) && via.Digest == 0 || via.OptIn
 	if decided && !f.allows(a, via.Channel) {
-		return
+		return f.whyOff(a, via.Channel)
 	}
 	contacts, fallbacks := a.on(via.Channel), a.on(via.Fallback)
-	if len(contacts) == 0 && (!decided || f.allows(a, via.Fallback)) {
-		contacts, fallbacks = fallbacks, nil
+	switch {
+	case via.Fallback == "":
+	case len(contacts) > 0:
+		a.channels[via.Fallback] = a.lacks(via.Fallback)
+	case decided && !f.allows(a, via.Fallback):
+		a.channels[via.Fallback] = skipPreference
+	default:
+		contacts, fallbacks, a.channels[via.Fallback] = fallbacks, nil, a.lacks(via.Fallback)
 	}
 	if len(contacts) > 0 {
 		a.jobs = append(a.jobs, jobsFor(a, via, contacts, fallbacks)...)
@@ -65,6 +72,18 @@ func (f *fanOut) planJobs(a *addressee, via *Via) {
 	if last := due.Add(via.Digest + via.FallbackAfter); len(contacts) > 0 && last.After(a.dueAt) {
 		a.dueAt = last
 	}
+	return a.lacks(via.Channel)
+}
+
+// lacks returns why the user has no usable contact on a channel, if they have none.
+func (a *addressee) lacks(channel notifyq.Channel) skip {
+	switch {
+	case a.on(channel) != nil:
+		return notSkipped
+	case len(covered(channel, a.unserved)) > 0:
+		return skipNoContent
+	}
+	return skipNoContact
 }
 
 // expiryMargin covers the time between planning a job and storing it.
@@ -171,6 +190,7 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, 
 	if field != "Recipient" && (!refused.device || !strings.Contains(field+broken.Rule, "subscription")) {
 		return nil, invalid(field, broken.Rule+" (channel "+string(refused.channel)+")")
 	}
+	j.to.refused = append(j.to.refused, refused.channel)
 	switch f.rejected++; {
 	case j.fallbacks == nil:
 		return nil, nil

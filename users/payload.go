@@ -150,6 +150,7 @@ func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
 		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool {
 			lacking := serves && category.via(c.channel) != nil && p.extra(c.channel) == nil && !spellings[sample.Stem(string(c.channel))]
 			if lacking {
+				a.unserved = append(a.unserved, c.channel)
 				p.warn(c.channel, "Extra has no payload for this channel, so it was skipped")
 			}
 			return lacking

@@ -78,6 +78,9 @@ type choice struct {
 	enabled bool
 	at      time.Time
 	fixed   bool // it is an entry that turning the channel on does not remove
+
+	source   string    // empty if an earlier release stored it
+	sourceAt time.Time // differs from at for an import
 }
 
 // choices is everything that one user has chosen.
@@ -85,13 +88,17 @@ type choices []choice
 
 // enabled returns the latest choice about a category and channel, or else byDefault.
 func (all choices) enabled(name string, channel notifyq.Channel, byDefault bool) bool {
-	latest := choice{enabled: byDefault}
+	return all.latest(name, channel, choice{enabled: byDefault}).enabled
+}
+
+func (all choices) latest(name string, channel notifyq.Channel, byDefault choice) choice {
+	latest := byDefault
 	for _, ch := range all {
 		if covers(ch.channel, channel) && (ch.category == "" || strings.EqualFold(ch.category, name)) && !ch.at.Before(latest.at) {
 			latest = ch
 		}
 	}
-	return latest.enabled
+	return latest
 }
 
 func (all choices) channelOff(channel notifyq.Channel) bool {
@@ -118,12 +125,14 @@ const choicesSQL = `
 select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
  cross join lateral (select m.tenant from @users m where m.ref = u.ref offset 0) m
  cross join lateral (
-    select m.tenant, '', p.category, p.channel, p.enabled, p.changed_at
+    select m.tenant, '', p.category, p.channel, p.enabled, p.changed_at,
+           case when p.source_at >= p.changed_at then p.source else '' end, greatest(p.source_at, p.changed_at)
       from @user_preferences p where p.tenant = m.tenant and p.ref = u.ref
     union all
     select m.tenant, k.canonical, '', k.channel, false,
            (select k.removed_at from @user_contacts o
-             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null limit 1)
+             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null limit 1),
+           '', null
       from @user_contacts k where k.tenant = m.tenant and k.ref = u.ref and k.removed_at is not null and not k.device
     offset 0) x`
 
@@ -136,13 +145,13 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 		tenant, address string
 	}
 	var r row
-	var at pgtype.Timestamptz
+	var at, sourceAt pgtype.Timestamptz
 	var past []row
 	var addresses []string
 	all := map[uuid.UUID]choices{}
-	targets := []any{&r.ref, &r.tenant, &r.address, &r.category, (*string)(&r.channel), &r.enabled, &at}
+	targets := []any{&r.ref, &r.tenant, &r.address, &r.category, (*string)(&r.channel), &r.enabled, &at, &r.source, &sourceAt}
 	err := c.query(ctx, q, choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
-		if r.at = at.Time; r.address == "" {
+		if r.at, r.sourceAt = at.Time, sourceAt.Time; r.address == "" {
 			all[r.ref] = append(all[r.ref], r.choice)
 		} else {
 			past, addresses = append(past, r), append(addresses, r.address)
@@ -156,7 +165,7 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 	for _, r := range past {
 		for _, e := range entries[r.address] {
 			if at, ok := e.IsOptOutOf(r.ref, r.tenant, string(r.channel), r.at); ok {
-				all[r.ref] = append(all[r.ref], choice{subject{e.Category, r.channel}, false, at, e.Source != store.FromPreference})
+				all[r.ref] = append(all[r.ref], choice{subject{e.Category, r.channel}, false, at, e.Source != store.FromPreference, fromAddress, at})
 			}
 		}
 	}

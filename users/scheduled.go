@@ -30,7 +30,9 @@ with due as materialized (
      cross join lateral (select n.tenant, n.ref, n.key, n.scheduled_content from @user_notices n
                           where n.tenant = x.tenant and n.ref = x.ref::uuid and n.key = x.key for update skip locked) n
 )
-update @user_notices n set content = case when due.allowed then due.scheduled_content end, scheduled_content = null from due
+update @user_notices n set content = case when due.allowed then due.scheduled_content end, scheduled_content = null,
+       channels = case when due.allowed then n.channels else n.channels || '{"INBOX": "preference"}' end
+  from due
  where due.scheduled_content is not null and n.tenant = any(array[due.tenant]) and n.ref = due.ref and n.key = due.key`
 )
 
@@ -86,16 +88,25 @@ func (c *Client) showItems(ctx context.Context, q store.Querier, refs []uuid.UUI
 
 // planItem renders a user's inbox item. As with a job that waits, the preference at its time decides, but an opt-in channel also
 // needs consent now.
-func (f *fanOut) planItem(a *addressee, via *Via) (err error) {
+func (f *fanOut) planItem(a *addressee, via *Via) (_ skip, err error) {
 	scheduled := a.sendAt.After(f.now.Add(clockSkew))
 	expired := f.n.Local && !f.n.SendAt.IsZero() && !a.expiresAt.IsZero() && !a.expiresAt.After(f.now)
-	if f.n.Sensitive || expired || scheduled && f.outdated || (!scheduled || via.OptIn) && !f.allows(a, Inbox) {
-		return nil
+	switch {
+	case f.n.Sensitive:
+		return skipSensitive, nil
+	case expired:
+		return skipExpired, nil
+	case scheduled && f.outdated:
+		return skipReplaced, nil
+	case (!scheduled || via.OptIn) && !f.allows(a, Inbox):
+		return f.whyOff(a, Inbox), nil
 	}
 	if scheduled {
 		a.notice, a.createdAt, a.dueAt = noticeID(a.sendAt), a.sendAt, latest(a.dueAt, a.sendAt)
 	}
 	a.item, err = f.payloads.item(&a.User)
-	a.reached = a.item != nil
-	return err
+	if a.reached = a.item != nil; !a.reached {
+		return skipNoContent, err
+	}
+	return notSkipped, err
 }

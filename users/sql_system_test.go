@@ -10,6 +10,7 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -72,6 +73,9 @@ func (a *app) write(c *users.Client) {
 	changed, err := c.Mark(ctx, awkward, users.Seen, users.Selection{Group: "g"})
 	require.NoError(t, err)
 	require.Equal(t, 1, changed)
+	found, err := c.List(ctx, users.ListParams{Search: awkward})
+	require.NoError(t, err)
+	require.Len(t, found.Items, 2, "one has the ID, and the other had the token")
 	u, err := c.Get(ctx, awkward)
 	require.NoError(t, err)
 	require.Equal(t, person(awkward, "new@example.com"), u)
@@ -84,6 +88,8 @@ func (a *app) finish() {
 	require.Equal(t, []string{"new@example.com [" + awkward + "]", awkward + " [" + awkward + "]"}, a.run(0))
 	require.NoError(t, a.RemoveDeadDevices(ctx))
 	for _, id := range []string{"NULL", awkward, "next"} {
+		require.Equal(t, id, a.profile(id).User.ID)
+		require.NoError(t, a.Export(ctx, id, io.Discard, ticket))
 		_, err := a.Erase(ctx, id, op)
 		require.NoError(t, err)
 	}

@@ -21,6 +21,20 @@ func (s *Store) UserStored(ctx context.Context, q Querier, tenant, id string) (s
 	return stored, err
 }
 
+var usersOfAddressesSQL = register(`
+select distinct u.tenant, u.id from (select k.ref from @user_contacts k where k.canonical = any($1::text[]) order by k.canonical offset 0) k
+ cross join lateral (select u.tenant, u.id, u.erasing from @users u where u.ref = k.ref offset 0) u
+ where not u.erasing and coalesce(u.tenant = $2::text, true) order by 1, 2 limit $3`)
+
+// UsersOfAddresses returns the users who have or had one of the canonical addresses.
+func (s *Store) UsersOfAddresses(ctx context.Context, q Querier, addresses []string, tenant *string, limit int) (all []UserKey, err error) {
+	err = Query(ctx, q, s.sql(usersOfAddressesSQL), []any{addresses, tenant, limit}, func(rows pgx.Rows) (err error) {
+		all, err = pgx.CollectRows(rows, pgx.RowToStructByPos[UserKey])
+		return err
+	})
+	return all, err
+}
+
 var eraseContactsSQL = register(`delete from @user_contacts c where c.canonical = any($1::text[]) and coalesce(c.tenant = $2::text, true)`)
 
 // EraseContacts removes canonical addresses from the users that have or had them. Those users keep their opt-outs,

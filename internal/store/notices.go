@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 )
 
@@ -50,5 +51,14 @@ values ({operation_id}, 'retract', $1, nullif($2::text, ''), $3::integer, $4, ''
 // AuditRetraction records a retraction. g has no name if it was by key, which is omitted because it may be personal.
 func (s *Store) AuditRetraction(ctx context.Context, tx Querier, g GroupKey, notices int, actor string) error {
 	_, err := tx.Exec(ctx, s.sql(auditRetractionSQL), g.Tenant, g.Name, notices, actor)
+	return err
+}
+
+var auditUserSQL = register(`
+insert into @operations (id, what, tenant, user_ref, actor, reason) overriding system value values ({operation_id}, $1, $2, $3::uuid, $4, $5)`)
+
+// AuditUser records an access to a user's data.
+func (s *Store) AuditUser(ctx context.Context, tx Querier, what, tenant string, ref uuid.UUID, by By) error {
+	_, err := tx.Exec(ctx, s.sql(auditUserSQL), what, tenant, pgUUID(ref), by.Actor, by.Reason)
 	return err
 }

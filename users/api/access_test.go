@@ -59,6 +59,9 @@ func TestEveryRouteRequiresItsScope(t *testing.T) {
 	require.NoError(t, err)
 	type lister interface{ Patterns() []string }
 	known := slices.Concat(plain.(lister).Patterns(), ownRoutes, []string{"GET /me/stream", "GET /me/page/{link}", "POST /me/page/{link}"})
+	for pattern := range profileRoutes {
+		known = append(known, pattern)
+	}
 	for _, r := range routes {
 		known = append(known, r[0])
 		_, request, body := s.example(r[0])

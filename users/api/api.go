@@ -42,7 +42,7 @@ func New(cfg Config) (http.Handler, error) {
 		return nil, err
 	}
 	s, table := server{cfg.Users}, handler.(route.Table)
-	backend, own := slices.Concat(s.noticeRoutes(), s.userRoutes(), s.inboxRoutes()), ownRoutes()
+	backend, own := slices.Concat(s.noticeRoutes(), s.userRoutes(), s.inboxRoutes(), s.profileRoutes()), ownRoutes()
 	if cfg.Users == nil {
 		table.Disable("Users are not enabled on this server. The operator must set USERS=true for the API and the workers.", append(backend, own...)...)
 		return handler, nil
@@ -88,7 +88,7 @@ var (
 	// fieldPart matches a field's name or a map's key in a path such as Users[0].Addresses[EMAIL].
 	fieldPart = regexp.MustCompile(`\[[A-Za-z][^\]]*\]|\b[A-Z][A-Za-z]*`)
 	jsonNames = map[string]string{
-		"ID": "id", "IDs": "ids", "Key": "idempotencyKey", "Lifetime": "lifetimeSeconds",
+		"ID": "id", "IDs": "ids", "Key": "idempotencyKey", "Search": "query", "Lifetime": "lifetimeSeconds",
 		"Delay": "delaySeconds", "Digest": "digestSeconds", "FallbackAfter": "fallbackAfterSeconds",
 	}
 )

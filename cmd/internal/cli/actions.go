@@ -206,7 +206,7 @@ func eraseCommand() command {
 		more: "Cancels the recipient's pending jobs and permanently removes personal data from all of their jobs, under every\n" +
 			"spelling that a search finds. The command counts the jobs first and is safe to repeat.\n" +
 			"With -user instead of an address, it erases that user's jobs, whatever their recipients. To erase a stored user's\n" +
-			"contacts and inbox too, call POST /users/{user}/erase instead.",
+			"contacts and inbox too, run notifyq users erase instead.",
 		example: "notifyq erase ann@example.com -dry-run",
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.Erase
@@ -254,8 +254,12 @@ func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bo
 	default:
 		s.println(count(result.Erased, "job") + verb + ", including " + count(result.Cancelled, "pending job") + ".")
 	}
-	if err == nil && result.InFlight > 0 {
+	return cmp.Or(err, stillInFlight(result))
+}
+
+func stillInFlight(result api.Erased) error {
+	if result.InFlight > 0 {
 		return &failure{exitRemain, "workers are still processing " + count(result.InFlight, "job") + "; run the command again in a minute"}
 	}
-	return err
+	return nil
 }

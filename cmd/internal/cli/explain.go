@@ -2,31 +2,108 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 func explainCommand() command {
 	return command{
 		name: "explain", args: "ID|ADDRESS|KEY", summary: "explain why a notification has not arrived",
 		more: "Takes a job ID, recipient, user, idempotency key or provider ID; quote it if it contains spaces. If several jobs match, the\n" +
-			"latest is used. The first line shows the main cause, followed by any other causes and the job's details.",
+			"latest is used. The first line shows the main cause, followed by any other causes and the job's details.\n" +
+			"For a stored user, it shows the latest notices with each channel's outcome instead. That needs the users scope.",
 		example: "notifyq explain ann@example.com",
-		prepare: func(*flag.FlagSet) run { return (*session).explain },
+		prepare: func(flags *flag.FlagSet) run {
+			tenant := bindTenantChoice(flags)
+			return func(s *session, ctx context.Context, args []string) error { return s.explain(ctx, args, tenant) }
+		},
 	}
 }
 
-func (s *session) explain(ctx context.Context, args []string) error {
-	f, err := s.find(ctx, args)
-	if err != nil {
-		return err
+// explainedNotices is how many of a user's notices explain shows.
+const explainedNotices = 3
+
+func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoice) error {
+	f, noJob := s.findIn(ctx, args, *tenant)
+	if noJob != nil && codeOf(noJob) != exitNotFound {
+		return noJob
 	}
+	users, err := s.usersOf(ctx, &f)
+	if len(users) > 1 && (f.job == nil || users[0].ID == f.given && f.job.IdempotencyKey != f.given) {
+		return severalUsers(f.given, users)
+	}
+	if len(users) == 1 && err == nil {
+		var p person.Profile
+		if p, err = s.profile(ctx, users[0], explainedNotices); err == nil && f.isAbout(&p) {
+			return s.explainUser(ctx, &f, &p)
+		}
+	}
+	switch {
+	case isTemporary(err):
+		return err
+	case hasStatus(err, http.StatusForbidden) && (f.job == nil || f.job.User != ""):
+		s.warn("Warning: only jobs were searched, so a notice that skipped its channels is not shown. " + err.Error())
+	case err == nil && !s.json:
+		for _, u := range users {
+			defer s.println("A user also matches: notifyq users show " + u.arguments())
+		}
+	}
+	if noJob != nil {
+		return noJob
+	}
+	return s.explainJob(ctx, &f)
+}
+
+// usersOf returns the users that the search term names. The jobs show those that are not stored, or that the key cannot read.
+func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err error) {
+	if f.given == "" { // it is a job's ID
+		return nil, nil
+	}
+	if users, err = s.matchUsers(ctx, f.given, &f.tenant); f.job == nil {
+		return users, err
+	}
+	for _, j := range append([]job{*f.job}, f.others...) {
+		if u := (userKey{j.Tenant, string(j.User)}); u.ID == f.given && !slices.Contains(users, u) {
+			users = append(users, u)
+		}
+	}
+	return users, err
+}
+
+// isAbout reports whether a user's notices answer the question better than the latest matching job.
+func (f *found) isAbout(p *person.Profile) bool {
+	j := f.job
+	return j == nil || j.IdempotencyKey != f.given && len(p.Notices) > 0 &&
+		(string(j.User) == p.User.ID && j.Tenant == p.User.Tenant || p.Notices[0].At.After(j.CreatedAt.Time))
+}
+
+// explainUser keeps the latest job's members in its JSON, because scripts read them.
+func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) (err error) {
+	if !s.json {
+		s.printProfile(p)
+		return nil
+	}
+	raw := json.RawMessage(`{}`)
+	if f.job != nil {
+		if raw, err = s.get(ctx, "/notifications/"+f.job.ID+"/explain", new(api.Explanation)); err != nil {
+			return err
+		}
+	}
+	profile, _ := json.Marshal(p) // it came from JSON
+	return s.object(strictjson.WithMember(raw, "profile", profile))
+}
+
+func (s *session) explainJob(ctx context.Context, f *found) error {
 	var e api.Explanation
 	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/explain", &e)
 	switch {
@@ -41,14 +118,14 @@ func (s *session) explain(ctx context.Context, args []string) error {
 		line := s.sentence(ctx, &e.Job, &e.Causes[i])
 		if i == 0 {
 			s.headline(colourOf(outcome(&e.Job)), outcome(&e.Job), ": "+lower(line))
-			s.spelling(&f)
+			s.spelling(f)
 			continue
 		}
 		s.println("Also: " + line)
 	}
 	s.println("")
 	s.jobFacts(&job{Job: e.Job})
-	s.others(&f)
+	s.others(f)
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/users"
 )
 
 // surface maps the names in one interface to whether the parity table must list them.
@@ -33,6 +34,9 @@ func goSurface() surface {
 		for method := range handle.Methods() {
 			names[handle.Name()+"."+method.Name] = false
 		}
+	}
+	for method := range reflect.TypeFor[*users.Client]().Methods() {
+		names["users.Client."+method.Name] = false
 	}
 	return names
 }

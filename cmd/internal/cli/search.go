@@ -105,6 +105,7 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 type found struct {
 	job    *job
 	given  string // the search term
+	tenant tenantChoice
 	others []job
 	more   bool // others is incomplete
 }
@@ -115,7 +116,11 @@ const (
 )
 
 // find returns the latest job with the given ID, recipient, user, idempotency key or provider ID.
-func (s *session) find(ctx context.Context, args []string) (f found, err error) {
+func (s *session) find(ctx context.Context, args []string) (found, error) {
+	return s.findIn(ctx, args, tenantChoice{})
+}
+
+func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice) (f found, err error) {
 	given, err := one(args, "job ID, recipient or idempotency key")
 	if err != nil {
 		return f, err
@@ -130,7 +135,7 @@ func (s *session) find(ctx context.Context, args []string) (f found, err error) 
 		}
 		what = "ID, " + what
 	}
-	f.given = given
+	f.given, f.tenant = given, tenant
 	err = s.findBy(ctx, &f, filter{Query: given})
 	if f.job != nil && onlyKeyPrefix(f.job, given) { // order-1 must not select order-17
 		if err = s.findNotice(ctx, &f); f.job == nil && !isTemporary(err) {
@@ -151,8 +156,11 @@ func (s *session) find(ctx context.Context, args []string) (f found, err error) 
 // findBy replaces the matches in f.
 func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 	var jobs []job
-	f.job = nil
+	f.job, by.Tenant = nil, f.tenant.name
 	f.more, err = s.search(ctx, by, maxOthers, func(j *job) bool {
+		if f.tenant.excludes(j.Tenant) { // the API has no filter for the default tenant
+			return true
+		}
 		jobs = append(jobs, *j)
 		return strings.Trim(string(j.ProviderID), "<>") != strings.Trim(f.given, "<>") // older matches would take a long scan
 	})

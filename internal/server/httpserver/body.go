@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/notifyq/notifyq/internal/server/quota"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // Keys in the memory budget for callers without an API key. Anybody can multiply such callers, so each kind shares one key,
@@ -112,4 +113,30 @@ func read(from io.Reader, announced, keep int64, memory *quota.Part) (body []byt
 		return nil, err
 	}
 	return body[:min(int64(len(body)), keep)], nil
+}
+
+// Download is a response body that is streamed. It sets its headers on the first write, so that an earlier error still gets an
+// ordinary error response.
+type Download struct {
+	To              http.ResponseWriter
+	Name, MediaType string
+	started         bool
+}
+
+func (d *Download) Write(b []byte) (int, error) {
+	if !d.started {
+		d.started = true
+		d.To.Header().Set("Content-Type", d.MediaType)
+		d.To.Header().Set("Content-Disposition", `attachment; filename="`+d.Name+`"`)
+	}
+	return d.To.Write(b)
+}
+
+// End returns err if nothing has been written. Otherwise an error aborts the response, because a partial file must not look complete.
+func (d *Download) End(ctx context.Context, err error) error {
+	if err != nil && d.started {
+		Explain(ctx, store.Describe(err))
+		panic(http.ErrAbortHandler)
+	}
+	return err
 }

@@ -6,6 +6,7 @@ package route
 import (
 	"context"
 	"errors"
+	"io"
 	"math"
 	"net/http"
 	"net/url"
@@ -41,6 +42,10 @@ type Route struct {
 	// Serve handles a caller who has Scope, an httpapi.Scope. It returns a value of Response's type, or one of the library's errors.
 	Serve func(ctx context.Context, c *Call) (any, error)
 	Scope string
+	// Also lists further scopes that the caller needs.
+	Also []string
+	// Download means that Serve writes its JSON to Call.Download instead, and may take as long as an export.
+	Download bool
 	// Global marks a resource that belongs to no tenant. Other routes take the tenant parameter.
 	Global bool
 	// AllTenants rejects callers that are restricted to a tenant.
@@ -69,6 +74,9 @@ type Call struct {
 	Actor   string
 	// Tenant is the caller's tenant, or the one that it may and did name. The default tenant is empty.
 	Tenant string
+	// AnyTenant means that the caller may act for every tenant, and has named none.
+	AnyTenant bool
+	Download  io.Writer
 	// Decode fills a pointer to the type of Route.Body. A member without omitempty is required. It applies the tags enum,
 	// maxItems and maxProperties, and ignores members tagged readOnly. It leaves other rules to the library.
 	Decode func(into any) error

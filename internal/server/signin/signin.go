@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/server/quota"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -72,6 +73,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type user struct {
 	console.Viewer
 	session *session // nil where no key is needed
+	// onlyDefaultUsers mirrors the API, in which a key for all tenants needs the scope tenants to name one.
+	onlyDefaultUsers bool
 }
 
 type viewerKey struct{}
@@ -124,14 +127,15 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 	key, err := h.cfg.Door.Find(r.Context(), presented)
 	switch {
 	case errors.Is(err, auth.ErrNoKeys):
-		return user{Viewer: console.Viewer{Actor: auth.Anonymous, MayOperate: true}}, auth.RequireLoopback(r)
+		return user{Viewer: console.Viewer{Actor: auth.Anonymous, MayOperate: true, MayViewUsers: true}}, auth.RequireLoopback(r)
 	case err != nil:
 		return user{}, err
 	case !key.Allows(auth.ScopeRead):
 		return user{}, errNoRead
 	}
 	viewer := console.Viewer{Actor: key.Name(), MayOperate: key.Allows(auth.ScopeOperate), Tenant: key.Tenant(), NoReveal: !key.MayReveal()}
-	return user{viewer, s}, nil
+	viewer.MayViewUsers = key.Allows(auth.ScopeUsers)
+	return user{viewer, s, key.WholeSystem() && !key.Allows(auth.ScopeTenants)}, nil
 }
 
 // serveConsole serves authenticated users and redirects others to the sign-in form.
@@ -160,6 +164,9 @@ func (h *handler) serveConsole(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) share(w http.ResponseWriter, r *http.Request, v user, next http.Handler) {
 	r = r.WithContext(context.WithValue(r.Context(), viewerKey{}, v.Viewer))
+	if v.onlyDefaultUsers {
+		r = r.WithContext(person.WithDefaultTenant(r.Context()))
+	}
 	if err := h.cfg.Share(w, r, v.Actor, next); err != nil {
 		h.fail(w, r, err)
 	}

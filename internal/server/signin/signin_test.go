@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/users"
 )
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
@@ -401,5 +402,20 @@ func TestRevealNeedsRevealOrOperateScope(t *testing.T) {
 		revealed := b.send(t, http.MethodPost, at+"/reveal", url.Values{"reason": {"ticket 7"}})
 		require.Equal(t, allowed, strings.Contains(revealed.body, "reset code"), key)
 		require.Equal(t, !allowed, revealed.status == http.StatusForbidden, key)
+	}
+}
+
+func TestAKeySeesTheSameUsersAsInTheAPI(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	people, err := users.New(s.db.Pool, s.Client, users.Config{})
+	require.NoError(t, err)
+	require.NoError(t, people.Put(t.Context(), users.User{ID: "of-nobody"}))
+	require.NoError(t, people.ForTenant("shop").Put(t.Context(), users.User{ID: "of-shop"}))
+	s.keys, err = auth.ParseKeys(operator + ":*:read+operate+tenants," + reader + ":*:read+users," + shop + ":shop:read+users," + support + ":*:read+users+tenants")
+	require.NoError(t, err)
+	for key, want := range map[string][2]bool{operator: {}, reader: {true, false}, shop: {false, true}, support: {true, true}} {
+		page := s.browser(t).signIn(t, key, "users").body
+		require.Equal(t, want, [2]bool{strings.Contains(page, "of-nobody"), strings.Contains(page, "of-shop")}, key)
 	}
 }

@@ -15,11 +15,13 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/users"
 )
 
 // incident is a queue with a failing provider, a paused channel, a channel without workers and failed jobs.
 type incident struct {
 	client  *notifyq.Client
+	people  *users.Client
 	pool    *pgxpool.Pool
 	schema  string
 	stop    context.CancelFunc
@@ -38,6 +40,9 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 		return nil, err
 	}
 	m := &incident{client: client, pool: pool, schema: schema}
+	if m.people, err = users.New(pool, client, users.Config{}); err != nil {
+		return nil, err
+	}
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	m.stop = stop
 	limits := []notifyq.RateLimit{{Max: 3, Window: time.Hour, Channel: notifyq.ChannelSMS}}
@@ -45,10 +50,12 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 		"mail-7d9f-1": {notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(mail)}, notifyq.ChannelSMS: {Provider: notifyq.ProviderFunc(mail)}},
 		"push-5c2b-1": {notifyq.ChannelPush: {Provider: notifyq.ProviderFunc(push)}},
 	} {
-		worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
+		cfg := notifyq.WorkerConfig{
 			ID: name, Schema: schema, Client: client, Logger: silent, Providers: providers, RateLimits: limits, RecordEvents: true,
 			Retry: notifyq.RetryPolicy{BaseDelay: 10 * time.Millisecond, MaxDelay: 20 * time.Millisecond}, TenantWebhooks: tenantWebhooks(),
-		})
+		}
+		m.people.Attach(&cfg)
+		worker, err := notifyq.NewWorker(pool, cfg)
 		if err != nil {
 			stop()
 			return nil, err
@@ -81,7 +88,7 @@ func (m *incident) service() http.Handler {
 		mux.Handle(at, http.StripPrefix(strings.TrimSuffix(at, "/"), console.Handler(m.client, console.Options{
 			Name: "production",
 			Viewer: func(*http.Request) (console.Viewer, error) {
-				return console.Viewer{Actor: "on-call", MayOperate: true, Tenant: tenant}, nil
+				return console.Viewer{Actor: "on-call", MayOperate: true, MayViewUsers: true, Tenant: tenant}, nil
 			},
 		})))
 	}

@@ -105,6 +105,8 @@ func (m *incident) scenes() map[string]*scene {
 		"erase-preview":     {path: "jobs/" + m.scheduled.String(), presses: "#actions > form button", comes: "button.danger"},
 		"find":              {path: "find"},
 		"found":             {path: "find", types: "+15550100", presses: "main button", comes: "main [role=status]"},
+		"users":             {path: "users"},
+		"user":              {path: "find", types: "gone.ann@example.org", presses: "main button", comes: "#notices"},
 		"not-found":         {path: "find", types: "nobody@example.com", presses: "main button", comes: "main [role=status]"},
 		"job-failed":        {path: "jobs/" + m.refused.String(), opens: "#reveal"},
 		"job-dead-lettered": {path: "jobs/" + m.deadLettered.String()},

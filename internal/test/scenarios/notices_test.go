@@ -129,7 +129,7 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 			r.note(ctx, "notified %v key=%s", u, n.Key)
 		}
 		if !outdated {
-			err = cmp.Or(err, checkFanOut(now, s, u, own))
+			err = cmp.Or(err, checkFanOut(now, s, u, own), r.checkExplained(ctx, s, u, own))
 		}
 	}
 	if i := slices.IndexFunc(added, func(req *request) bool { return !slices.Contains(fresh, userOf(req.step)) }); i >= 0 {
@@ -267,6 +267,35 @@ func checkFanOut(s settings, notice step, u user, added []*request) error {
 		others := s.contacts(u, fallback)
 		if len(pairs) != min(len(want), len(others), 1) || pairs != nil && !slices.Contains(others, pairs[0].text("fallback-to")) {
 			return fmt.Errorf("%s got %d fallbacks, and has the contacts %v for them", u.id, len(pairs), others)
+		}
+	}
+	return nil
+}
+
+// checkExplained requires the user's profile to account for each channel and job of a new notice, with true reasons.
+func (r *runner) checkExplained(ctx context.Context, notice step, u user, added []*request) error {
+	p, err := r.usersOf(u).Explain(ctx, u.id, users.ExplainParams{Limit: 50})
+	i := slices.IndexFunc(p.Notices, func(n users.NoticeRecord) bool { return n.Key == notice.text("key") })
+	if err != nil || i < 0 {
+		return cmp.Or(err, fmt.Errorf("the profile of %s lacks the notice", u.id))
+	}
+	name, outcomes := notice.text("category"), p.Notices[i].Outcomes
+	for _, channel := range channelsOf(r.current().category(name)) {
+		own := filter(outcomes, func(o users.Outcome) bool { return string(o.Channel) == channel })
+		jobs := len(filter(added, func(req *request) bool { return req.text("channel") == channel }))
+		right := len(filter(own, func(o users.Outcome) bool { return o.JobID != uuid.Nil && !o.Fallback })) == jobs
+		switch { // a repeat that still reaches nobody keeps its first reasons
+		case len(own) == 0:
+			right = right && (added == nil || channel == r.current().category(name).text("fallback"))
+		case own[0].Code == "no_contact":
+			right = right && r.hasHeld(func(s settings) bool { return s.knows(u) && s.contacts(u, channel) == nil })
+		case own[0].Code == "preference", own[0].Code == "opt_in":
+			right = right && r.hasHeld(func(s settings) bool { return s.mayForbidChannel(u, name, channel) })
+		case own[0].Status == "UNKNOWN":
+			right = false
+		}
+		if !right {
+			return fmt.Errorf("%s has %d jobs for %s, but the profile has %+v", u.id, jobs, channel, own)
 		}
 	}
 	return nil

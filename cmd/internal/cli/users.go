@@ -1,0 +1,304 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/server/person"
+	"github.com/notifyq/notifyq/internal/wire/api"
+)
+
+func usersCommand() command {
+	return command{
+		name: "users", args: "list|show|export|erase [ID|ADDRESS]", summary: "list, show, export or erase stored users",
+		more: "The API key needs the scopes read and users. export also needs reveal, and erase needs operate. A key for all tenants\n" +
+			"needs the scope tenants for the users of a tenant. export writes JSON to standard output.",
+		example: "notifyq users list -tenant acme",
+		prepare: func(flags *flag.FlagSet) run {
+			tenant, reason := bindTenantChoice(flags), bindReason(flags)
+			limit := flags.Int("limit", 0, "maximum `number` of users to list (default 50), or of notices to show (default 10)")
+			yes := flags.Bool("yes", false, "skip the confirmation prompt")
+			return func(s *session, ctx context.Context, args []string) error {
+				switch {
+				case len(args) == 0 || !slices.Contains([]string{"list", "show", "export", "erase"}, args[0]):
+					return usageError("expected list, show, export or erase")
+				case *limit < 0:
+					return usageError("-limit must be at least 1")
+				case args[0] == "list":
+					return s.listUsers(ctx, strings.Join(args[1:], " "), tenant, cmp.Or(*limit, 50))
+				}
+				u, err := s.oneUser(ctx, args[1:], tenant)
+				switch {
+				case err != nil:
+					return err
+				case args[0] == "export":
+					return s.exportUser(ctx, u, reason)
+				case args[0] == "erase":
+					return s.eraseUser(ctx, u, reason, *yes)
+				}
+				return s.showUser(ctx, u, cmp.Or(*limit, 10))
+			}
+		},
+	}
+}
+
+// tenantChoice is a -tenant flag whose empty value selects the default tenant.
+type tenantChoice struct {
+	name  string
+	given bool
+}
+
+func bindTenantChoice(flags *flag.FlagSet) *tenantChoice {
+	t := new(tenantChoice)
+	flags.Func("tenant", "search only this `tenant`; '' is the default tenant", func(name string) error { *t = tenantChoice{name, true}; return nil })
+	return t
+}
+
+func (t *tenantChoice) excludes(tenant string) bool { return t.given && t.name != tenant }
+
+// userKey names a user.
+type userKey struct{ Tenant, ID string }
+
+func (u userKey) String() string {
+	if u.Tenant == "" {
+		return u.ID
+	}
+	return u.ID + " in tenant " + u.Tenant
+}
+
+func (u userKey) path(action string, pairs ...string) string {
+	return "/users/" + url.PathEscape(u.ID) + "/" + action + queryOf(append(pairs, "tenant", u.Tenant)...)
+}
+
+// queryOf omits the pairs whose value is empty.
+func queryOf(pairs ...string) string {
+	query := url.Values{}
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" {
+			query.Set(pair[0], pair[1])
+		}
+	}
+	return "?" + query.Encode()
+}
+
+// arguments returns what selects the user on a command line.
+func (u userKey) arguments() string {
+	id, _ := shellQuote(u.ID)
+	tenant, _ := shellQuote(u.Tenant)
+	return id + " -tenant " + cmp.Or(tenant, "''")
+}
+
+// searchUsers returns up to limit users, and whether there are more. An empty term matches all.
+func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) (found []person.UserSummary, more bool, err error) {
+	for cursor := ""; ; {
+		var page person.UserPage
+		if size := min(limit-len(found), maxPage); term == "" {
+			_, err = s.get(ctx, "/users"+queryOf("tenant", tenant.name, "cursor", cursor, "limit", strconv.Itoa(size)), &page)
+		} else {
+			_, err = s.post(ctx, "/users/search"+queryOf("tenant", tenant.name), filter{Query: term, Cursor: cursor, Limit: size}, &page)
+		}
+		for _, u := range page.Items {
+			if tenant.excludes(u.Tenant) { // the default tenant comes first
+				return found, false, nil
+			}
+			found = append(found, u)
+		}
+		if cursor = page.NextCursor; err != nil || cursor == "" || len(found) == limit {
+			return found, cursor != "", err
+		}
+	}
+}
+
+// matchUsers returns the users with the ID, or else those with the address.
+func (s *session) matchUsers(ctx context.Context, term string, tenant *tenantChoice) ([]userKey, error) {
+	found, _, err := s.searchUsers(ctx, term, tenant, maxOthers)
+	byID := map[bool][]userKey{}
+	for _, u := range found {
+		byID[u.ID == term] = append(byID[u.ID == term], userKey{u.Tenant, u.ID})
+	}
+	return byID[byID[true] != nil], err
+}
+
+func severalUsers(term string, all []userKey) error {
+	h := &hinted{error: usageError("several users match %s. Select one of them:", term)}
+	for _, u := range all {
+		h.hints = append(h.hints, u.arguments())
+	}
+	return h
+}
+
+func (s *session) oneUser(ctx context.Context, args []string, tenant *tenantChoice) (userKey, error) {
+	term, err := one(args, "user ID or address")
+	if err != nil {
+		return userKey{}, err
+	}
+	switch found, err := s.matchUsers(ctx, term, tenant); {
+	case err != nil:
+		return userKey{}, explainMissingRoute(err)
+	case len(found) == 0:
+		return userKey{}, &hinted{&failure{exitNotFound, "NOT FOUND: no user has the ID or address " + term}, []string{
+			"The application may not have stored the user, or they were erased", needsTenantsScope,
+		}}
+	case len(found) > 1:
+		return userKey{}, severalUsers(term, found)
+	default:
+		return found[0], nil
+	}
+}
+
+const needsTenantsScope = "A key for all tenants finds the users of a tenant only with the scope tenants"
+
+func (s *session) listUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) error {
+	found, more, err := s.searchUsers(ctx, term, tenant, limit)
+	list := make([]json.RawMessage, len(found))
+	for i := 0; i < len(found) && err == nil; i++ {
+		list[i], err = json.Marshal(found[i])
+	}
+	if err != nil {
+		return explainMissingRoute(err)
+	}
+	if more {
+		defer s.warn("More users match. Use a higher -limit to list them.")
+	}
+	header := []column{{name: "ID"}, {name: "TENANT", minWidth: 12}, {name: "NAME", minWidth: 12}, {name: "ADDRESSES", minWidth: 20}, {name: "DEVICES"}}
+	return printItems(s, list, "No users found. "+needsTenantsScope+".", header, func(u *person.UserSummary) []string {
+		var addresses []string
+		for _, k := range u.Contacts {
+			if !k.Device {
+				addresses = append(addresses, k.Address)
+			}
+		}
+		return []string{u.ID, u.Tenant, nameOf(u), strings.Join(addresses, ", "), number(len(u.Contacts) - len(addresses))}
+	})
+}
+
+func nameOf(u *person.UserSummary) string {
+	if u.Erasing {
+		return "(erasure is incomplete)"
+	}
+	return u.Name
+}
+
+// profile returns a user with up to limit notices.
+func (s *session) profile(ctx context.Context, u userKey, limit int) (p person.Profile, err error) {
+	for {
+		var page person.Profile
+		_, err = s.get(ctx, u.path("explain", "cursor", p.NextCursor, "limit", strconv.Itoa(min(limit-len(p.Notices), 50))), &page)
+		page.Notices = slices.Insert(page.Notices, 0, p.Notices...)
+		if p = page; err != nil || p.NextCursor == "" || len(p.Notices) >= limit {
+			return p, err
+		}
+	}
+}
+
+func (s *session) showUser(ctx context.Context, u userKey, limit int) error {
+	p, err := s.profile(ctx, u, limit)
+	if err != nil {
+		return err
+	}
+	if s.json {
+		raw, _ := json.Marshal(p) // it came from JSON
+		return s.object(raw)
+	}
+	s.printProfile(&p)
+	return nil
+}
+
+func (s *session) printProfile(p *person.Profile) {
+	u := userKey{p.User.Tenant, p.User.ID}
+	if len(p.Notices) == 0 {
+		s.println("User " + u.String() + " has no notices. The application has sent none, or they were deleted after their retention period.")
+		s.println("")
+	}
+	for _, n := range p.Notices {
+		s.println(n.Key + " (" + cmp.Or(n.Category, "no category") + "), " + s.clock(n.At))
+		for _, o := range n.Outcomes {
+			status, line := o.Status, string(o.Channel)
+			if person.Undelivered(&o) {
+				status += " (" + o.Code + ")"
+			}
+			if o.Fallback {
+				line += " fallback"
+			}
+			if line += ": " + lower(s.clocks(o.Text)); o.JobID != uuid.Nil {
+				line += " Job " + o.JobID.String()
+			}
+			s.headline(colourOf(status), "  "+status, " "+line)
+		}
+		s.println("")
+	}
+	s.facts(s.userFacts(p)...)
+	if p.NextCursor != "" {
+		s.println("")
+		s.println("For older notices: notifyq users show " + u.arguments() + " -limit " + strconv.Itoa(len(p.Notices)+20))
+	}
+}
+
+func (s *session) userFacts(p *person.Profile) []string {
+	u := &p.User
+	facts := []string{"User", userKey{u.Tenant, u.ID}.String(), "Name", nameOf(u), "Locale", u.Locale, "Time zone", u.TimeZone}
+	for _, k := range u.Contacts {
+		if k.Dead {
+			k.Address += " (unregistered)"
+		}
+		facts = append(facts, string(k.Channel), k.Address)
+	}
+	for _, c := range p.Preferences {
+		text := c.Category + " by " + string(c.Channel) + ". " + person.Origin(c)
+		if !c.ChangedAt.IsZero() {
+			text += ", " + s.clock(c.ChangedAt)
+		}
+		if !c.Enabled {
+			facts = append(facts, "Off", text)
+		} else if !c.ChangedAt.IsZero() {
+			facts = append(facts, "On", text)
+		}
+	}
+	for _, b := range p.Blocks {
+		facts = append(facts, "Blocked", fmt.Sprintf("%s: %s, for %s, since %s", b.Address, b.Reason, cmp.Or(b.Category, "all categories"), s.clock(b.CreatedAt)))
+	}
+	return facts
+}
+
+func (s *session) exportUser(ctx context.Context, u userKey, reason *string) error {
+	if err := s.needReason(ctx, reason); err != nil {
+		return err
+	}
+	s.http.Timeout = transferTimeout
+	body, _ := json.Marshal(api.Reason{Reason: *reason})
+	response, err := s.open(ctx, http.MethodPost, u.path("export"), "application/json", bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if _, err := io.Copy(s.Stdout, response.Body); err != nil {
+		return fmt.Errorf("the export is incomplete: %w", err)
+	}
+	return nil
+}
+
+func (s *session) eraseUser(ctx context.Context, u userKey, reason *string, yes bool) error {
+	if err := s.approve(ctx, "Permanently erase user "+u.String()+", with their contacts, inbox and jobs?", reason, yes); err != nil {
+		return err
+	}
+	var result api.Erased
+	raw, err := s.post(ctx, u.path("erase"), api.Reason{Reason: *reason}, &result)
+	if err == nil && s.json {
+		err = s.object(raw)
+	} else if err == nil && result.InFlight == 0 {
+		s.println("Erased user " + u.String() + " and " + count(result.Erased, "job") + ", including " + count(result.Cancelled, "pending job") + ".")
+	}
+	return cmp.Or(err, stillInFlight(result))
+}

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"encoding/json"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/users"
+	usersapi "github.com/notifyq/notifyq/users/api"
+)
+
+// newLiveUsers has u42 in the tenant acme, who got one mail and then turned email off. readOnly leaves the key only the read scope.
+func newLiveUsers(t *testing.T) (l *live, people *users.Client, readOnly *atomic.Bool) {
+	l, readOnly = newLive(t), new(atomic.Bool)
+	people, err := users.New(l.db.Pool, l.client, users.Config{})
+	require.NoError(t, err)
+	handler, err := usersapi.New(usersapi.Config{Users: people, Config: httpapi.Config{
+		Client: l.client, Logger: slog.New(slog.DiscardHandler), Authenticate: func(*http.Request) (httpapi.Identity, error) {
+			id := httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{"read", "operate", "users", "tenants"}}
+			if readOnly.Load() {
+				id.Scopes = id.Scopes[:1]
+			}
+			return id, nil
+		},
+	}})
+	require.NoError(t, err)
+	l.Server = httptest.NewServer(handler)
+	t.Cleanup(l.Close)
+	require.NoError(t, people.SetCategory(t.Context(), "news", users.Category{Via: []users.Via{{Channel: "EMAIL"}}}))
+	acme := people.ForTenant("acme")
+	notifyUser(t, acme, "older", "u42", "ann@example.com")
+	_, err = acme.SetPreferences(t.Context(), "u42", users.Preference{Category: "news", Channel: "EMAIL"})
+	require.NoError(t, err)
+	notifyUser(t, acme, "newer", "u42", "ann@example.com")
+	return l, people, readOnly
+}
+
+func notifyUser(t *testing.T, c *users.Client, key, id, address string) {
+	require.NoError(t, c.Put(t.Context(), users.User{ID: id, Name: "Ann", Addresses: map[notifyq.Channel]string{"EMAIL": address}}))
+	_, err := c.Notify(t.Context(), users.Notice{
+		Key: key, Category: "news", To: []string{id}, Extra: map[notifyq.Channel]json.RawMessage{"EMAIL": []byte(`{"text":"hi"}`)},
+	})
+	require.NoError(t, err)
+}
+
+func TestExplainAnswersForAUser(t *testing.T) {
+	t.Parallel()
+	l, people, readOnly := newLiveUsers(t)
+	const off = `^newer \(news\).*\n  SKIPPED EMAIL: the user had turned off`
+	require.Regexp(t, off, l.ok(t, "explain", "u42"))
+	require.Regexp(t, off, l.ok(t, "explain", "ann@example.com"))
+	require.Regexp(t, "^PENDING", l.ok(t, "explain", "older"))
+	for _, id := range []string{"u7", "a/b c"} {
+		notifyUser(t, people, "any", id, "")
+		require.Contains(t, l.ok(t, "explain", id), "the user had no email address.")
+	}
+
+	want, err := people.ForTenant("acme").Explain(t.Context(), "u42", users.ExplainParams{})
+	require.NoError(t, err)
+	inGo, err := json.Marshal(want)
+	require.NoError(t, err)
+	var got struct{ Job, Causes, Profile json.RawMessage }
+	require.NoError(t, json.Unmarshal([]byte(l.ok(t, "explain", "u42", "-o", "json")), &got))
+	require.NotEmpty(t, got.Job)
+	require.NotEmpty(t, got.Causes)
+	require.JSONEq(t, string(inGo), string(got.Profile))
+	require.JSONEq(t, string(inGo), l.ok(t, "users", "show", "u42", "-o", "json"))
+
+	notifyUser(t, people, "namesake", "u42", "other@example.com")
+	require.Regexp(t, off, l.ok(t, "explain", "u42", "-tenant", "acme"))
+	require.Regexp(t, "^namesake", l.ok(t, "explain", "u42", "-tenant", ""))
+	for _, limited := range []bool{false, true} {
+		readOnly.Store(limited)
+		both := l.run(t, "explain", "u42")
+		require.Equal(t, exitUsage, both.code)
+		require.Contains(t, both.err, "u42 -tenant ''\n  - u42 -tenant acme")
+	}
+	require.Contains(t, l.ok(t, "explain", "u42", "-tenant", "acme"), "only jobs were searched")
+}
+
+func TestUsersAreListedExportedAndErased(t *testing.T) {
+	t.Parallel()
+	l, _, _ := newLiveUsers(t)
+	require.Regexp(t, `u42\s+acme\s+Ann\s+ann@example.com`, l.ok(t, "users", "list"))
+	require.Contains(t, l.ok(t, "users", "export", "ann@example.com", "-reason", "r"), `"payload":{"text":"hi"}`)
+	require.Regexp(t, `export_user\s+acme\s+u42`, l.ok(t, "audit"))
+	require.Contains(t, l.ok(t, "erase", "ann@example.com", "-reason", "r", "-yes"), `"u42" in tenant "acme"`)
+	require.Equal(t, exitUsage, l.run(t, "users", "erase", "u42", "-reason", "r").code)
+	require.Contains(t, l.ok(t, "users", "erase", "u42", "-reason", "r", "-yes"), "Erased user u42 in tenant acme")
+	require.Equal(t, exitNotFound, l.run(t, "users", "erase", "u42", "-reason", "r", "-yes").code)
+}

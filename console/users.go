@@ -1,0 +1,275 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/person"
+)
+
+var (
+	errNoUsers = &pageError{
+		http.StatusForbidden, "You cannot view users", "Users must be enabled in this process. An API key needs the users scope, and a Viewer needs MayViewUsers.",
+	}
+	errNoUser = &pageError{
+		http.StatusNotFound, "User not found",
+		"The user is not stored, was erased or belongs to another tenant. An API key for all tenants needs the tenants scope for a tenant's users.",
+	}
+)
+
+// directory returns nil unless this process has users and the viewer may see them.
+func (req *request) directory() (d person.Directory) {
+	if req.viewer.MayViewUsers {
+		d, _ = core.Of(req.client).Directory.Load().(person.Directory)
+	}
+	return d
+}
+
+// usersTenant returns the tenant whose users the viewer may see, or nil for all.
+func (req *request) usersTenant() *string {
+	if req.viewer.Tenant == nil && person.OnlyDefaultTenant(req.ctx()) {
+		return new("")
+	}
+	return req.viewer.Tenant
+}
+
+// findUsers searches the users that the viewer may see. A tenant narrows the search.
+func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
+	d, own := req.directory(), req.usersTenant()
+	if d == nil || tenant != nil && own != nil && *tenant != *own {
+		return nil, "", nil
+	}
+	if tenant = cmp.Or(tenant, own); tenant != nil {
+		d = d.In(*tenant)
+	}
+	p.AllTenants = tenant == nil
+	page, err := d.List(req.ctx(), p)
+	for _, u := range page.Items {
+		rows = append(rows, userRow{UserSummary: u})
+	}
+	if isInvalid(err) && p.Cursor == "" { // an invalid term matches nobody
+		err = nil
+	}
+	return rows, page.NextCursor, err
+}
+
+// userRow masks a user's personal data, unless it is revealed.
+type userRow struct {
+	person.UserSummary
+	Revealed bool
+}
+
+func (u userRow) URL() string { return "users/" + person.Ref(&u.UserSummary).String() }
+
+// Key masks the user's addresses and name in an ID or an idempotency key.
+func (u userRow) Key(key string) string {
+	if u.Revealed {
+		return key
+	}
+	for _, k := range u.Contacts {
+		if !k.Device {
+			key = mask.Key(key, k.Address)
+		}
+	}
+	return mask.Key(key, u.Name+" <>")
+}
+
+func (u userRow) Address(address string) string {
+	if u.Revealed {
+		return address
+	}
+	return maskedRecipient(address)
+}
+
+func (u userRow) ShownName() string {
+	if u.Revealed || u.Name == "" {
+		return u.Name
+	}
+	return first(u.Name) + dots
+}
+
+func (u userRow) Devices() (n int) {
+	for _, k := range u.Contacts {
+		if k.Device && !k.Dead {
+			n++
+		}
+	}
+	return n
+}
+
+type usersPage struct {
+	formData
+	Users       []userRow
+	Next        string
+	OnlyDefault bool
+}
+
+// listUsers takes its filters by POST, to keep personal data out of URLs.
+func listUsers(req *request) (err error) {
+	if req.directory() == nil {
+		return errNoUsers
+	}
+	page := usersPage{OnlyDefault: req.usersTenant() != req.viewer.Tenant}
+	if page.formData, err = req.formData(); err != nil {
+		return err
+	}
+	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), person.ListParams{Search: page.text("q"), Cursor: page.Get("cursor")})
+	if err != nil {
+		return err
+	}
+	req.w.Header().Set("Cache-Control", "private, max-age=0") // lets the Back button work without resubmitting
+	req.render(http.StatusOK, "users", "Users", page)
+	return nil
+}
+
+func optional(text string) *string {
+	if text == "" {
+		return nil
+	}
+	return &text
+}
+
+func userOfJob(req *request) error {
+	id, err := req.jobID()
+	if err != nil {
+		return err
+	}
+	job, err := req.client.Get(req.ctx(), id)
+	if err != nil {
+		return err
+	}
+	found, _, err := req.findUsers(&job.Tenant, person.ListParams{Search: job.User})
+	for _, u := range found {
+		if u.ID == job.User {
+			return req.redirect(u.URL())
+		}
+	}
+	return cmp.Or(err, error(errNoUser))
+}
+
+// userRequest is a request about one user.
+type userRequest struct {
+	*request
+	users person.Directory // of the user's tenant
+	id    string
+}
+
+func onUser(serve func(*userRequest) error) func(*request) error {
+	return func(req *request) error {
+		d := req.directory()
+		if d == nil {
+			return errNoUsers
+		}
+		ref, err := uuid.Parse(req.r.PathValue("ref"))
+		if err != nil {
+			return errNoUser
+		}
+		tenant, id, err := d.Locate(req.ctx(), ref)
+		if own := req.usersTenant(); err == nil && own != nil && *own != tenant {
+			return errNoUser
+		}
+		if err == nil {
+			err = serve(&userRequest{req, d.In(tenant), id})
+		}
+		return missing(err, errNoUser)
+	}
+}
+
+type userPage struct {
+	person.Profile
+	userRow
+	Cursor string
+}
+
+func (*userPage) Origin(c person.Choice) string { return person.Origin(c) }
+
+func (*userPage) Job(o person.Outcome) string {
+	if o.JobID == uuid.Nil {
+		return ""
+	}
+	return "jobs/" + o.JobID.String()
+}
+
+// Badge names an outcome. A report or an inbox item's state replaces "Sent".
+func (*userPage) Badge(o person.Outcome) badge {
+	status := notifyq.Status(o.Status)
+	switch {
+	case person.Undelivered(&o):
+		return badge{Text: actionLabel(o.Code), Class: "bad"}
+	case status == notifyq.StatusSent:
+		return badge{Text: actionLabel(o.Code), Class: "good"}
+	case status == "SKIPPED", status == "UNKNOWN":
+		return badge{Text: actionLabel(strings.ToLower(o.Status)), Class: "warn"}
+	}
+	return badge{Text: state(status), Class: stateClass(status)}
+}
+
+func (u *userRequest) show(revealed bool) error {
+	cursor := u.r.FormValue("cursor")
+	p, err := u.users.Explain(u.ctx(), u.id, person.ExplainParams{Cursor: cursor})
+	if err == nil {
+		u.render(http.StatusOK, "user", "User "+userRow{UserSummary: p.User}.Key(u.id), &userPage{p, userRow{p.User, revealed}, cursor})
+	}
+	return err
+}
+
+// disclosure returns the operation for an access to personal data.
+func (u *userRequest) disclosure() (notifyq.Operation, error) {
+	op, err := u.operation()
+	switch {
+	case u.viewer.NoReveal:
+		return op, errNoReveal
+	case err == nil && op.Reason == "":
+		return op, errNoReason
+	}
+	return op, err
+}
+
+func (u *userRequest) reveal() error {
+	op, err := u.disclosure()
+	if err == nil {
+		err = u.users.Reveal(u.ctx(), u.id, op)
+	}
+	if err != nil {
+		return err
+	}
+	return u.show(true)
+}
+
+const exportTimeout = 15 * time.Minute
+
+func (u *userRequest) export() error {
+	op, err := u.disclosure()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx()), exportTimeout) // a failed write ends it sooner
+	defer cancel()
+	_ = http.NewResponseController(u.w).SetWriteDeadline(time.Now().Add(exportTimeout)) // a host's writer may not support it
+	file := &httpserver.Download{To: u.w, Name: "export.json", MediaType: "application/json"}
+	return file.End(ctx, u.users.Export(ctx, u.id, file, op))
+}
+
+func (u *userRequest) eraseUser() error {
+	op, err := u.operation()
+	if err != nil {
+		return err
+	}
+	defer u.shared.invalidate()
+	switch erased, err := u.users.Erase(u.ctx(), u.id, op); {
+	case err != nil:
+		return err
+	case erased.InFlight > 0: // the page says that the erasure is incomplete
+		return redirectUp(1)(u.request)
+	}
+	return u.redirect("users?done=user-erased")
+}

@@ -1,0 +1,97 @@
+package console_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"os/exec"
+	"regexp"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/users"
+)
+
+// openWithUsers has a user u42 in two tenants. It returns the path of the one in acme, and the viewer to change.
+func openWithUsers(t *testing.T) (*browser, string, *atomic.Pointer[console.Viewer]) {
+	viewer := new(atomic.Pointer[console.Viewer])
+	viewer.Store(&console.Viewer{Actor: "support", MayOperate: true, MayViewUsers: true})
+	b := open(t, console.Options{Viewer: func(*http.Request) (console.Viewer, error) { return *viewer.Load(), nil }})
+	require.NotContains(t, b.get("activity"), ">Users<")
+	people, err := users.New(b.db.Pool, b.client, users.Config{})
+	require.NoError(t, err)
+	require.NoError(t, people.SetCategory(t.Context(), "news", users.Category{Via: []users.Via{{Channel: "EMAIL"}, {Channel: "SMS"}}}))
+	require.NoError(t, people.ForTenant("zeta").Put(t.Context(), users.User{ID: "u42"}))
+	acme := people.ForTenant("acme")
+	require.NoError(t, acme.Put(t.Context(), users.User{ID: "u42", Name: "Wanda " + hostile, Addresses: map[notifyq.Channel]string{"EMAIL": "wlee@example.com"}}))
+	sent, err := acme.Notify(t.Context(), users.Notice{
+		Key: "welcome-Wanda-wlee", Category: "news", To: []string{"u42"}, Extra: map[notifyq.Channel]json.RawMessage{"EMAIL": []byte(`{"text":"hello"}`)},
+	})
+	require.NoError(t, err)
+	return b, regexp.MustCompile(`users/[0-9a-f-]{36}`).FindString(b.get("jobs/" + sent.Jobs[0].String() + "/user")), viewer
+}
+
+func TestAUsersPageIsFoundMaskedAndRevealed(t *testing.T) {
+	t.Parallel()
+	b, path, _ := openWithUsers(t)
+	_, both := b.post("find", url.Values{"q": {"u42"}})
+	require.Regexp(t, `(?s)Matching users.*acme.*zeta`, both)
+	_, page := b.post("find", url.Values{"q": {"WLEE@example.com"}})
+	require.Contains(t, page, "The user had no phone number.")
+	require.NotRegexp(t, "Wanda|wlee", page+b.get("users"))
+
+	for action, want := range map[string]string{"/reveal": "Wanda &lt;script&gt;", "/export": `"payload":{"text":"hello"}`} {
+		status, _ := b.post(path+action, nil)
+		require.Equal(t, http.StatusBadRequest, status)
+		_, page = b.post(path+action, url.Values{"reason": {"ticket 7"}})
+		require.Contains(t, page, want)
+		require.Contains(t, page, "wlee@example.com")
+		require.Contains(t, b.get("audit?action="+action[1:]+"_user"), "User u42")
+	}
+}
+
+func TestAUsersPageNeedsItsRights(t *testing.T) {
+	t.Parallel()
+	b, path, viewer := openWithUsers(t)
+	for v, want := range map[console.Viewer][2]int{
+		{Actor: "a", MayOperate: true}:                                          {403, 403},
+		{Actor: "a", MayOperate: true, MayViewUsers: true, Tenant: new("zeta")}: {404, 404},
+		{Actor: "a", NoReveal: true, MayViewUsers: true, Tenant: new("acme")}:   {200, 403},
+	} {
+		viewer.Store(&v)
+		status, _ := b.send(http.MethodGet, path, nil)
+		require.Equal(t, want[0], status)
+		for _, action := range []string{"/reveal", "/export", "/erase"} {
+			status, _ = b.post(path+action, url.Values{"reason": {"r"}})
+			require.Equal(t, want[1], status, action)
+		}
+		for _, list := range []string{"users", "find"} {
+			if _, page := b.post(list, url.Values{"q": {"u42"}, "tenant": {"acme"}}); want[0] != http.StatusOK {
+				require.NotContains(t, page, path)
+			}
+		}
+	}
+}
+
+func TestErasingAnAddressLeadsToItsUsers(t *testing.T) {
+	t.Parallel()
+	b, path, _ := openWithUsers(t)
+	_, page := b.post("erase", url.Values{"Recipient": {"wlee@example.com"}, "confirmed": {"yes"}})
+	require.Contains(t, page, "This erases only the address.")
+	require.Contains(t, page, path)
+	_, page = b.post(path+"/erase", nil)
+	require.Contains(t, page, "User erased.")
+	require.NotContains(t, page, path)
+	require.Contains(t, page, "zeta")
+}
+
+func TestOnlyProgramsWithUsersLinkThem(t *testing.T) {
+	t.Parallel()
+	linked, err := exec.CommandContext(t.Context(), "go", "list", "-deps", ".", "..", "../httpapi").Output()
+	require.NoError(t, err)
+	require.NotRegexp(t, `notifyq/(users|templates)\b`, string(linked))
+}

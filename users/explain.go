@@ -1,0 +1,291 @@
+package users
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/server/person"
+	"github.com/notifyq/notifyq/internal/store"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
+)
+
+type (
+	// ExplainParams selects a page of notices for [Client.Explain].
+	ExplainParams = person.ExplainParams
+	// Profile has a user's contacts, preferences, blocks and recent notices.
+	Profile = person.Profile
+	// Choice is a preference, with when and how it was last changed.
+	Choice = person.Choice
+	// Block is a suppression of one of the user's contacts.
+	Block = person.Block
+	// NoticeRecord is a notice with its outcomes for one user.
+	NoticeRecord = person.NoticeRecord
+	// Outcome is what became of a notice on one channel or device.
+	Outcome = person.Outcome
+)
+
+// A skip is why a notice has no job or item on a channel. It is stored, and is the Code of an Outcome.
+type skip string
+
+const (
+	notSkipped     skip = ""
+	skipPreference skip = notifyq.UnreachablePreference
+	skipOptIn      skip = "opt_in"
+	skipNoContact  skip = notifyq.UnreachableNoContact
+	skipInvalid    skip = "invalid_contact"
+	skipNoContent  skip = "no_content"
+	skipExpired    skip = notifyq.ReasonExpired
+	skipReplaced   skip = notifyq.ReasonReplaced
+	skipSensitive  skip = "sensitive"
+)
+
+var skipTexts = map[skip]string{
+	skipPreference: "The user had turned off this category on this channel.",
+	skipOptIn:      "The channel is off until the user turns it on.",
+	skipNoContact:  "The user had no {contact}.",
+	skipInvalid:    "The channel's validator refused the user's {contact}.",
+	skipNoContent:  "The notice had no payload for this channel, or its template failed for this user.",
+	skipExpired:    "The notice would have expired before it was due.",
+	skipReplaced:   "A newer notice had replaced this one.",
+	skipSensitive:  "A sensitive notice creates no inbox item.",
+}
+
+func (s skip) outcome(channel notifyq.Channel) Outcome {
+	base, _, _ := strings.Cut(string(channel), ".")
+	noun := map[string]string{"EMAIL": "email address", "SMS": "phone number", "PUSH": "registered device"}[base]
+	text := strings.Replace(cmp.Or(skipTexts[s], "The channel was skipped."), "{contact}", cmp.Or(noun, "address on this channel"), 1)
+	return Outcome{Channel: channel, Status: "SKIPPED", Code: string(s), Text: text}
+}
+
+// Explain says what a user can receive, and what became of their recent notices on each channel. That includes the channels
+// that [Client.Notify] skipped, and the jobs that the application has scheduled with Notification.User. It has no message's content.
+//
+// It returns [notifyq.ErrNotFound] for an unknown user. A client from [Client.In] or [Client.InSQL] cannot call it.
+func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profile Profile, err error) {
+	before := []uuid.UUID{uuid.Max}
+	if p.Cursor != "" {
+		before = decodeIDs(p.Cursor, 1, 1)
+	}
+	switch p.Limit = cmp.Or(p.Limit, 10); {
+	case before == nil:
+		return profile, invalid("Cursor", "must come from a previous page")
+	case p.Limit < 1 || p.Limit > 50:
+		return profile, invalid("Limit", "must be between 1 and 50")
+	case c.joined():
+		return profile, invalid("tx", "cannot be used to explain a user")
+	}
+	var rows []*history
+	err = c.read(ctx, "explain user", func(q store.Querier) (err error) {
+		if profile.User, err = c.readSummary(ctx, q, id, false); err != nil {
+			return err
+		}
+		if err := c.readConsent(ctx, q, &profile); err != nil {
+			return err
+		}
+		rows, err = c.readHistory(ctx, q, &profile.User, before[0], p.Limit+1)
+		return err
+	})
+	if len(rows) > p.Limit {
+		rows, profile.NextCursor = rows[:p.Limit], encodeIDs(rows[p.Limit-1].id)
+	}
+	profile.Notices = make([]NoticeRecord, len(rows))
+	for i := 0; i < len(rows) && err == nil; i++ {
+		profile.Notices[i], err = c.explainNotice(ctx, rows[i])
+	}
+	if err != nil {
+		return Profile{}, err
+	}
+	return profile, nil
+}
+
+func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, export bool) (UserSummary, error) {
+	if err := c.checkID("ID", id); err != nil {
+		return UserSummary{}, err
+	}
+	found, err := c.readUsers(ctx, q, export, oneUserSQL, c.tenant, id)
+	if err != nil || len(found) == 0 {
+		return UserSummary{}, cmp.Or(err, notifyq.ErrNotFound)
+	}
+	return found[0], nil
+}
+
+// readConsent sets the preferences of p.User, and the blocks of the contacts that it lists.
+func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) error {
+	ref := *person.Ref(&p.User)
+	list, contacts, err := c.listPreferences(ctx, q, ref, subject{})
+	if err != nil {
+		return err
+	}
+	chosen, err := c.loadChoices(ctx, q, ref)
+	p.Preferences, p.Blocks = make([]Choice, len(list)), []Block{}
+	for i := range list {
+		p.Preferences[i] = c.origin(&list[i], chosen[ref], contacts).shown()
+		p.Preferences[i].Category, p.Preferences[i].Channel, p.Preferences[i].Enabled = list[i].Category, list[i].Channel, list[i].Enabled
+	}
+	for _, k := range contacts {
+		listed := slices.ContainsFunc(p.User.Contacts, func(own Contact) bool { return own.Channel == k.channel && own.Address == k.address })
+		for _, e := range k.entries {
+			if listed && e.Channel == string(k.channel) && (e.AllTenants || e.Tenant == c.tenant) {
+				p.Blocks = append(p.Blocks, Block{
+					Channel: k.channel, Address: k.address, Reason: notifyq.SuppressionReason(e.Reason), Category: e.Category,
+					AllTenants: e.AllTenants, CreatedAt: e.CreatedAt.UTC(), ExpiresAt: e.ExpiresAt.UTC(),
+				})
+			}
+		}
+	}
+	return err
+}
+
+// origin returns the choice that has decided p.
+func (c *Client) origin(p *Preference, chosen choices, contacts []suppressible) choice {
+	if p.Essential {
+		return choice{subject: p.subject(), source: "essential"}
+	}
+	latest := chosen.latest(p.Category, p.Channel, choice{subject: p.subject(), enabled: true, source: "default"})
+	if p.Enabled || !latest.enabled {
+		return latest
+	}
+	for _, k := range contacts {
+		var job store.Claimed
+		job.Tenant, job.Channel, job.Category = c.tenant, string(k.channel), p.Category
+		for _, e := range k.entries {
+			if !k.past && covers(p.Channel, k.channel) && e.Reason == store.SuppressUnsubscribe && suppression.Blocks(&e, &job, false) {
+				return choice{subject: subject{e.Category, k.channel}, source: fromAddress, sourceAt: e.CreatedAt}
+			}
+		}
+	}
+	return latest
+}
+
+func (ch choice) shown() Choice {
+	return Choice{
+		Category: cmp.Or(ch.category, AllCategories), Channel: ch.channel, Enabled: ch.enabled, Source: cmp.Or(ch.source, "unknown"),
+		ChangedAt: ch.sourceAt.UTC(), WholeChannel: ch.category == "",
+	}
+}
+
+// A history is a row of user_notices, or a job that belongs to none.
+type history struct {
+	NoticeRecord
+	id       uuid.UUID
+	channels map[notifyq.Channel]skip
+	item     string // a key of itemOutcomes, or empty
+	jobs     []string
+}
+
+const (
+	recentNoticesSQL = ` from @user_notices n where n.ref = $1::uuid and n.id < $2::uuid and octet_length(n.fingerprint) > 0 order by n.id desc limit $3`
+	itemStateSQL     = `case when n.scheduled_content is not null then 'scheduled'
+                 when n.content is not null then ('{unseen,seen,read,archived}'::text[])[n.state + 1] else '' end`
+
+	// $6 is wire.NoticeInfix. Both kinds of ID start with their time, so a full page of notices bounds the search for other jobs.
+	historySQL = `
+with notices as materialized (
+    select n.id, n.key, n.category, n.created_at, n.retracted_at, n.channels, ` + itemStateSQL + ` as item,
+           n.key || $6::text || n.id as prefix` + recentNoticesSQL + `
+)
+select n.id, n.key, n.category, n.created_at, n.retracted_at, coalesce(n.channels::text, '{}'), n.item,
+       array(select unnest(array_remove(array[j.id, j.fallback_id], null))::text
+               from (select j.id, j.fallback_id from @notifications j
+                      where j.idempotency_key > n.prefix and j.idempotency_key < n.prefix || '~' and j.tenant = $4
+                      order by j.idempotency_key offset 0) j)
+  from notices n
+union all
+(select j.id, j.idempotency_key, coalesce(j.category, ''), j.created_at, null, '{}', '', array_remove(array[j.id, j.fallback_id], null)::text[]
+   from @notifications j
+  where j.user_id = any(array[$5::text]) and j.tenant = $4 and j.id < $2::uuid
+    and j.id > coalesce((select n.id from notices n order by n.id desc offset $3 - 1), '00000000-0000-0000-0000-000000000000')
+    and num_nonnulls(j.fallback_for, j.digest_size) = 0 and strpos(j.idempotency_key, $6::text) = 0
+  order by j.user_id desc, j.id desc limit $3)
+order by 1 desc limit $3`
+)
+
+func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummary, before uuid.UUID, limit int) (all []*history, err error) {
+	if err := c.showDue(ctx, q, *person.Ref(u)); err != nil {
+		return nil, err
+	}
+	var row history
+	var at, retracted pgtype.Timestamptz
+	var channels string
+	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.jobs}
+	err = c.query(ctx, q, historySQL, []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
+		h := row
+		h.Key, h.At, h.RetractedAt, all = strings.TrimSuffix(h.Key, unreachedSuffix), at.Time.UTC(), retracted.Time.UTC(), append(all, &h)
+		return json.Unmarshal([]byte(channels), &h.channels)
+	})
+	return all, err
+}
+
+var itemOutcomes = map[string]struct {
+	status notifyq.Status
+	text   string
+}{
+	"scheduled": {notifyq.StatusPending, "The item appears in the inbox when it is due."},
+	"unseen":    {notifyq.StatusSent, "The item is in the inbox. The user has not seen it."},
+	"seen":      {notifyq.StatusSent, "The user has seen the item, but has not read it."},
+	"read":      {notifyq.StatusSent, "The user has read the item."},
+	"archived":  {notifyq.StatusSent, "The user has archived the item."},
+	"retracted": {notifyq.StatusCancelled, "The item was removed because the notice was retracted."},
+	"cancelled": {notifyq.StatusCancelled, "The item was removed before it was due, because its group was cancelled or replaced."},
+}
+
+func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, error) {
+	h.Outcomes = []Outcome{}
+	for _, id := range h.jobs {
+		if o, err := c.explainJob(ctx, uuid.MustParse(id)); err == nil {
+			h.Outcomes = append(h.Outcomes, o)
+		} else if !errors.Is(err, notifyq.ErrNotFound) {
+			return NoticeRecord{}, err
+		}
+	}
+	for channel, why := range h.channels {
+		switch {
+		case slices.ContainsFunc(h.Outcomes, func(o Outcome) bool { return covers(channel, o.Channel) }):
+		case why != notSkipped:
+			h.Outcomes = append(h.Outcomes, why.outcome(channel))
+		case channel != Inbox:
+			h.Outcomes = append(h.Outcomes, Outcome{Channel: channel, Status: "UNKNOWN", Code: "deleted", Text: "The job was deleted after its retention period."})
+		case !h.RetractedAt.IsZero():
+			h.item = "retracted"
+		default:
+			h.item = cmp.Or(h.item, "cancelled")
+		}
+	}
+	if o, ok := itemOutcomes[h.item]; ok {
+		h.Outcomes = append(h.Outcomes, Outcome{Channel: Inbox, Status: string(o.status), Code: h.item, Text: o.text})
+	}
+	slices.SortStableFunc(h.Outcomes, func(a, b Outcome) int { return cmp.Compare(a.Channel, b.Channel) })
+	return h.NoticeRecord, nil
+}
+
+// explainJob returns a job's main cause. A delivery report outranks the provider's acceptance, and a digest stands for its items.
+func (c *Client) explainJob(ctx context.Context, id uuid.UUID) (Outcome, error) {
+	why, err := c.queue.Explain(ctx, id)
+	if err != nil {
+		return Outcome{}, err
+	}
+	job, cause := &why.Job, why.Causes[0]
+	for _, other := range why.Causes {
+		if job.Status == notifyq.StatusSent && string(other.Code) == string(job.DeliveryState) {
+			cause = other
+		}
+	}
+	if job.DigestID == uuid.Nil {
+		return Outcome{
+			Channel: job.Channel, Status: string(job.Status), Code: string(cause.Code), Text: cause.Text, JobID: id, Recipient: job.Recipient,
+			Fallback: job.FallbackFor != uuid.Nil,
+		}, nil
+	}
+	o, err := c.explainJob(ctx, job.DigestID)
+	o.Text = "It is part of a digest. " + o.Text
+	return o, err
+}

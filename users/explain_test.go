@@ -1,0 +1,269 @@
+package users_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/users"
+)
+
+var ticket = notifyq.Operation{Actor: "privacy", Reason: "request 4711"}
+
+func (a *app) profile(id string) users.Profile {
+	a.t.Helper()
+	p, err := a.Explain(a.t.Context(), id, users.ExplainParams{})
+	require.NoError(a.t, err)
+	return p
+}
+
+// outcomes describes a user's newest notice.
+func (a *app) outcomes(id string) string {
+	a.t.Helper()
+	return describe(a.profile(id).Notices[0])
+}
+
+func describe(n users.NoticeRecord) string {
+	text := n.Key + ":"
+	for _, o := range n.Outcomes {
+		text += fmt.Sprintf(" %s=%s/%s", o.Channel, o.Status, o.Code)
+	}
+	return text
+}
+
+func (a *app) exec(sql string) {
+	a.t.Helper()
+	_, err := a.db.Fixture(a.t.Context(), strings.ReplaceAll(sql, "@", a.db.Schema+"."))
+	require.NoError(a.t, err)
+}
+
+func TestExplainSaysWhyAUserGotNothing(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Fallback: sms}, users.Via{Channel: push, OptIn: true})
+	a.put(person("ann", home), person("ben"))
+	a.notify(news("old", "ann"))
+	a.run(0)
+	a.prefer("ann", email, false)
+	for range 2 {
+		require.Equal(t, users.Result{Unreached: []string{"ann", "ben"}}, a.notify(news("new", "ann", "ben")))
+	}
+	require.Equal(t, "new: EMAIL=SKIPPED/preference PUSH=SKIPPED/opt_in", a.outcomes("ann"))
+	require.Equal(t, "old: EMAIL=SENT/sent PUSH=SKIPPED/opt_in SMS=SKIPPED/no_contact", describe(a.profile("ann").Notices[1]))
+	require.Equal(t, "new: EMAIL=SKIPPED/no_contact PUSH=SKIPPED/opt_in SMS=SKIPPED/no_contact", a.outcomes("ben"))
+	require.Equal(t, "The user had no email address.", a.profile("ben").Notices[0].Outcomes[0].Text)
+	require.Equal(t, 1, a.count("notifications"))
+	require.Zero(t, a.count("user_notices where key = 'new'"), "0.4.0 would take it for a replay")
+
+	a.put(person("ben", "+14155550100"))
+	require.Len(t, a.notify(news("new", "ann", "ben")).Jobs, 1)
+	a.run(0)
+	require.Equal(t, "new: EMAIL=SKIPPED/no_contact PUSH=SKIPPED/opt_in SMS=SENT/sent", a.outcomes("ben"))
+	a.exec("delete from @outbox_events; delete from @notification_outcomes; delete from @notifications")
+	require.Contains(t, a.outcomes("ben"), "SMS=UNKNOWN/deleted")
+
+	a.eraseUser("ann")
+	a.eraseUser("ben")
+	require.Zero(t, a.count("user_notices"))
+	_, err := a.Explain(t.Context(), "ann", users.ExplainParams{})
+	require.ErrorIs(t, err, notifyq.ErrNotFound)
+}
+
+func TestAUserWithARefusedAddressIsTriedAgain(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})
+	a.put(person("ann", home, "+14155550100"))
+	strict, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{
+		Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler),
+		Recipients: map[notifyq.Channel]func(string) (string, error){email: func(to string) (string, error) {
+			if to == home {
+				return "", errors.New("must be a work address")
+			}
+			return to, nil
+		}},
+	})
+	require.NoError(t, err)
+	a.Client, err = users.New(a.pool, strict, users.Config{})
+	require.NoError(t, err)
+	n := users.Notice{Key: "a", Category: "news", To: []string{"ann"}, Extra: map[notifyq.Channel]json.RawMessage{email: []byte(`{"text":"a"}`)}}
+	require.Equal(t, []string{"ann"}, a.notify(n).Unreached)
+	require.Equal(t, "a: EMAIL=SKIPPED/invalid_contact SMS=SKIPPED/no_content", a.outcomes("ann"))
+	a.put(person("ann", "work@example.com"))
+	require.Len(t, a.notify(n).Jobs, 1)
+}
+
+func TestExplainFollowsInboxItems(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox})
+	a.put(person("ann"))
+	a.notify(news("a", "ann"))
+	require.Equal(t, "a: INBOX=SENT/unseen", a.outcomes("ann"))
+	_, err := a.Retract(t.Context(), users.Retraction{Key: "a"})
+	require.NoError(t, err)
+	require.Equal(t, "a: INBOX=CANCELLED/retracted", a.outcomes("ann"))
+
+	later := news("b", "ann")
+	later.SendAt = time.Now().Add(time.Hour)
+	a.notify(later)
+	require.Equal(t, "b: INBOX=PENDING/scheduled", a.outcomes("ann"))
+	a.prefer("ann", users.Inbox, false)
+	a.run(2 * time.Hour)
+	require.Equal(t, "b: INBOX=SKIPPED/preference", a.outcomes("ann"))
+}
+
+func TestExplainPagesThroughNoticesAndOtherJobs(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.put(person("ann", home))
+	for _, key := range []string{"job1", "n2", "n3", "n4", "job5", "n6"} {
+		if key[0] == 'n' {
+			a.notify(news(key, "ann"))
+			continue
+		}
+		_, err := a.queue.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: key, User: "ann", Channel: email, Recipient: home, Payload: []byte(`{}`)})
+		require.NoError(t, err)
+	}
+	var keys []string
+	for p, more := (users.ExplainParams{Limit: 2}), true; more; more = p.Cursor != "" {
+		page, err := a.Explain(t.Context(), "ann", p)
+		require.NoError(t, err)
+		for _, n := range page.Notices {
+			require.Len(t, n.Outcomes, 1)
+			keys = append(keys, n.Key)
+		}
+		p.Cursor = page.NextCursor
+	}
+	require.Equal(t, []string{"n6", "job5", "n4", "n3", "n2", "job1"}, keys)
+}
+
+func TestExplainSaysHowEachPreferenceChanged(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, op))
+	expect := func(source string, enabled bool) users.Choice {
+		t.Helper()
+		c := a.profile("ann").Preferences[0]
+		require.Equal(t, source, c.Source)
+		require.Equal(t, enabled, c.Enabled)
+		require.Equal(t, source != "default", time.Since(c.ChangedAt) < time.Hour)
+		return c
+	}
+	post := func(link, form string) {
+		a.Handler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, link, strings.NewReader(form)))
+	}
+	ann := person("ann", home)
+	a.put(ann)
+	expect("default", true)
+	ann.Preferences = []users.Preference{{Category: "news", Channel: email, Enabled: true}}
+	a.put(ann)
+	expect("import", true)
+	a.notify(news("a", "ann"))
+	a.run(0)
+	link := a.provider.Deliveries()[0].UnsubscribeURL
+	post(link, "List-Unsubscribe=One-Click")
+	expect("link", false)
+	post(link, "action=save&on=news+EMAIL")
+	expect("page", true)
+	a.exec("update @user_preferences set enabled = false, changed_at = now()") // as 0.4.0 does
+	expect("unknown", false)
+	a.prefer("ann", email, true)
+	a.unsubscribe(home, "news")
+	expect("address", false)
+	require.Equal(t, home, a.profile("ann").Blocks[0].Address)
+	a.setChannel("ann", false)
+	require.True(t, expect("api", false).WholeChannel)
+}
+
+func TestListFindsUsersByIDOrAddress(t *testing.T) {
+	t.Parallel()
+	root := newApp(t)
+	acme := root.tenant("acme")
+	root.put(person("u42", home))
+	acme.put(person("u42", "old@example.com"), person("u7", home, "+14155550100"))
+	acme.put(person("u42", "new@example.com"))
+	root.tenant("zeta").put(person("u42"))
+	list := func(a *app, p users.ListParams) (names []string) {
+		for p.Limit = 1; ; {
+			page, err := a.List(t.Context(), p)
+			require.NoError(t, err)
+			for _, u := range page.Items {
+				names = append(names, u.Tenant+"/"+u.ID)
+			}
+			if p.Cursor = page.NextCursor; p.Cursor == "" {
+				return names
+			}
+		}
+	}
+	require.Equal(t, []string{"/u42", "acme/u42", "acme/u7", "zeta/u42"}, list(root, users.ListParams{AllTenants: true}))
+	require.Equal(t, []string{"/u42", "acme/u42", "zeta/u42"}, list(root, users.ListParams{Search: "u42", AllTenants: true}))
+	require.Equal(t, []string{"/u42"}, list(root, users.ListParams{Search: home}))
+	require.Equal(t, []string{"acme/u42", "acme/u7"}, list(acme, users.ListParams{}))
+	for search, want := range map[string]string{"Ann <HOME@example.com>": "u7", "+1 (415) 555-0100": "u7", "old@example.com": "u42", "u42": "u42"} {
+		require.Equal(t, []string{"acme/" + want}, list(acme, users.ListParams{Search: search}), search)
+	}
+	first, err := acme.List(t.Context(), users.ListParams{Limit: 1})
+	require.NoError(t, err)
+	for field, p := range map[string]users.ListParams{
+		"Cursor": {Cursor: first.NextCursor}, "AllTenants": {AllTenants: true}, "Limit": {Limit: 1001}, "Search": {Search: "\x00"},
+	} {
+		_, err := root.ForTenant("zeta").List(t.Context(), p)
+		requireInvalid(t, field, err)
+	}
+}
+
+func TestExportHasEverythingAboutOneUser(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, everyChannel...)
+	a.put(person("ann", "old@example.com"), person("ben", home))
+	a.put(person("ann", home))
+	require.NoError(t, a.AddDevice(t.Context(), "ann", users.Device{Channel: "PUSH.web", Subscription: subscription}))
+	a.prefer("ann", push, false)
+	code := news("code", "ann")
+	code.Sensitive, code.Data, code.SendAt = true, []byte(`{"text":"hush-hush"}`), time.Now().Add(time.Hour)
+	for _, n := range []users.Notice{news("for-ann", "ann"), news("for-ben", "ben"), code} {
+		a.notify(n)
+	}
+	a.mailTo("", "OLD@example.com", `{"text":"by-address"}`)
+	a.mailTo("", home, `{"text":"for-anybody"}`)
+	a.tenant("acme").mailTo("", "old@example.com", `{"text":"other-tenant"}`)
+	a.run(0)
+
+	var file bytes.Buffer
+	requireInvalid(t, "Reason", a.Export(t.Context(), "ann", &file, op))
+	require.ErrorIs(t, a.tenant("acme").Export(t.Context(), "ann", &file, ticket), notifyq.ErrNotFound)
+	require.NoError(t, a.Export(t.Context(), "ann", &file, ticket))
+	var got struct {
+		Notices, Jobs, Choices []json.RawMessage
+		SharedAddresses        []string
+	}
+	require.NoError(t, json.Unmarshal(file.Bytes(), &got))
+	require.Equal(t, []int{2, 4, 1}, []int{len(got.Notices), len(got.Jobs), len(got.Choices)})
+	require.Equal(t, []string{home}, got.SharedAddresses)
+	for _, text := range []string{`"name":"ANN"`, `"removedAt"`, `"p256dh"`, `"body":"for-ann"`, `"PUSH":"preference"`, "by-address", `"class":"sent"`} {
+		require.Contains(t, file.String(), text)
+	}
+	for _, text := range []string{"hush-hush", "for-ben", "for-anybody", "other-tenant"} {
+		require.NotContains(t, file.String(), text)
+	}
+
+	for _, want := range []string{"ann", ""} {
+		log, _, err := a.queue.AuditLog(t.Context(), notifyq.AuditParams{Actor: ticket.Actor})
+		require.NoError(t, err)
+		require.Len(t, log, 1)
+		require.Equal(t, []string{"export_user", want}, []string{log[0].Action, log[0].User})
+		a.eraseUser("ann")
+	}
+	r, w := io.Pipe()
+	require.NoError(t, r.Close())
+	require.ErrorIs(t, a.Export(t.Context(), "ben", w, ticket), io.ErrClosedPipe)
+}
