@@ -2,10 +2,15 @@ package console_test
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os/exec"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -13,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -94,4 +100,51 @@ func TestOnlyProgramsWithUsersLinkThem(t *testing.T) {
 	linked, err := exec.CommandContext(t.Context(), "go", "list", "-deps", ".", "..", "../httpapi").Output()
 	require.NoError(t, err)
 	require.NotRegexp(t, `notifyq/(users|templates)\b`, string(linked))
+}
+
+// millionUsersSQL gives each user an address, a preference and a notice. u7 has another 100,000 notices.
+const millionUsersSQL = `
+insert into @users select gen_random_uuid(), false, 't' || i % 100, 'u' || i, 'Ann', '', '', '' from generate_series(1, 1000000) i;
+insert into @user_contacts select ref, now(), null, false, tenant, 'EMAIL', id || chr(64) || 'example.com', id || chr(64) || 'example.com' from @users;
+insert into @user_preferences select ref, now(), true, tenant, 'news', 'EMAIL' from @users;
+insert into @user_notices (ref, id, created_at, due_at, tenant, key, category, fingerprint)
+select ref, lpad(to_hex(i), 32, '0')::uuid, now(), now(), tenant, i, 'news', 'f' from @users, generate_series(1, case id when 'u7' then 100000 else 1 end) i;
+analyze`
+
+// The page explains 40 pending jobs, whose emails wait behind 100,000 others. Finished jobs cost less.
+func BenchmarkUserPageAmongAMillion(b *testing.B) {
+	db, ctx := dbtest.New(b), b.Context()
+	_, err := db.Pool.Exec(ctx, strings.ReplaceAll(millionUsersSQL, "@", db.Schema+"."))
+	require.NoError(b, err)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	require.NoError(b, err)
+	people, err := users.New(db.Pool, client, users.Config{})
+	require.NoError(b, err)
+	require.NoError(b, people.SetCategory(ctx, "news", users.Category{Via: []users.Via{{Channel: "EMAIL"}, {Channel: "PUSH"}}}))
+	people = people.ForTenant("t7")
+	n := users.Notice{Category: "news", Extra: map[notifyq.Channel]json.RawMessage{"EMAIL": []byte(`{}`), "PUSH": []byte(`{}`)}}
+	for i := range 1000 {
+		n.To = append(n.To, fmt.Sprint("u", 100*i+7))
+	}
+	for i := range 100 {
+		require.NoError(b, people.AddDevice(ctx, "u7", users.Device{Channel: "PUSH", Token: fmt.Sprint("token", i%3)}))
+		n.Key = fmt.Sprint("n", i)
+		_, err = people.Notify(ctx, n)
+		require.NoError(b, err)
+	}
+	server := httptest.NewServer(console.Handler(client, console.Options{Viewer: func(*http.Request) (console.Viewer, error) {
+		return console.Viewer{Actor: "support", MayViewUsers: true}, nil
+	}}))
+	defer server.Close()
+	for _, term := range []string{"u7", "u7@example.com", "u500000"} {
+		b.Run(term, func(b *testing.B) {
+			for b.Loop() {
+				response, err := server.Client().PostForm(server.URL+"/find", url.Values{"q": {term}}) //nolint:noctx // it ends with the server
+				require.NoError(b, err)
+				page, err := io.ReadAll(response.Body)
+				require.NoError(b, errors.Join(err, response.Body.Close()))
+				require.Contains(b, string(page), `class="outcomes"`)
+			}
+		})
+	}
 }

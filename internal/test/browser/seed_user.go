@@ -50,7 +50,7 @@ func (m *incident) seedUser(ctx context.Context) error {
 		put("ann.lee@example.com"), notify("invoice-17", "invoices"), handled(),
 		put("gone.ann@example.org"), notify("invoice-18", "invoices"), handled(), notify("comment-30", "mentions"),
 		retail.AddDevice(ctx, "u42", users.Device{Channel: "PUSH.ios", Token: strings.Repeat("a1f0", 16)}),
-		notify("comment-31", "mentions"), notify("sale-"+strings.Repeat("<long>", 25), "offers"),
+		notify("comment-31", "mentions"), notify("spring-sale", "offers"),
 	)
 	_, retracted := retail.Retract(ctx, users.Retraction{Key: "comment-30"})
 	_, blocked := m.client.Suppressions().Add(ctx, notifyq.Suppression{
