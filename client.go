@@ -126,6 +126,7 @@ type Client struct {
 
 	registrations *atomic.Int32                                                        // running calls of Register
 	missingFiles  *atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)] // set by package users
+	templates     *atomic.Pointer[sample.Source]                                       // for Reveal
 	directory     *atomic.Value                                                        // see core.Parts
 
 	unusedConversions *sync.Map // the keys of cfg.Recipients that a warning has named
@@ -181,6 +182,8 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
+	c.templates = new(atomic.Pointer[sample.Source])
+	c.templates.Store(core.RecordOf(&cfg).Templates)
 	c.directory = new(atomic.Value)
 	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)])
 	c.unusedConversions = new(sync.Map)

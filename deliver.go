@@ -40,7 +40,7 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	d, warnings := given, new(content.Warnings)
 	items, err := digestItems(j.Claimed)
 	if err == nil {
-		d.DigestKey, d.Items = j.DigestKey, items
+		d.DigestKey, d.Items = j.DigestKey, slices.Clone(items)
 		err = w.cfg.Prepare(warnings.In(ctx), &d)
 	}
 	var snooze *snoozeError
@@ -61,7 +61,9 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	case content.IsTemplate(d.Payload), j.Templated && j.DigestSize > 0 && digest.HasTemplates(d.Payload):
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	default:
-		return engine.Prepared{Payload: d.Payload, Warning: cleanError(warnings.String())}
+		return engine.Prepared{
+			Payload: d.Payload, Warning: cleanError(warnings.String()), Rendering: renderingOf(j.Claimed, &d, items, warnings.Version()),
+		}
 	}
 	r := engine.Result{Class: engine.ClassTransient, Error: cleanError("prepare: " + err.Error()), ErrorCode: cleanText(CodeOf(err), 64)}
 	if r.RetryAfter, _ = RetryDelay(err); IsPermanent(err) {

@@ -104,7 +104,7 @@
 //
 // To handle personal data:
 //
-//   - Read a payload, with an audit entry: [Client.Reveal]
+//   - Read a payload and its rendered message, with an audit entry: [Client.Reveal]
 //   - Tell masked recipients apart: [Client.RecipientTagger]
 //   - Erase a person: [Client.Erase], [Client.EraseRecipient]
 //   - Delete a tenant: [Client.PurgeTenant], [Client.GetPurge]

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"maps"
 	"math"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -419,35 +417,6 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 		}
 	}
 	return events, nil
-}
-
-// Revealed holds a job and its payload, including personal data.
-type Revealed struct {
-	Job     Job
-	Payload json.RawMessage // null if the job is sensitive or was erased
-}
-
-// Reveal returns a job and its payload, and records the access in the audit log (the operations table). Use it in
-// tools that mask recipients, errors and payloads by default. op.Reason is required. If the audit entry cannot be
-// written, Reveal returns an error and no data. For an erased job, it returns the fields that remain.
-//
-// It returns [ErrNotFound] if the job does not exist or belongs to another tenant.
-func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Revealed, error) {
-	var err error
-	if strings.TrimSpace(op.Reason) == "" {
-		err = invalid("Reason", "must not be blank")
-	}
-	return perform(ctx, c, ownTx, action[Revealed]{
-		name: "reveal", op: op, check: err,
-		run: func(q store.Querier) (Revealed, error) {
-			found, err := c.store.Reveal(ctx, q, id, c.tenant, store.By(op))
-			if err != nil || len(found) == 0 {
-				return Revealed{}, cmp.Or(err, ErrNotFound)
-			}
-			return Revealed{Job: c.job(&found[0].Job), Payload: found[0].Payload}, nil
-		},
-		done: func(r Revealed) { c.logJob("job.revealed", op)(r.Job) },
-	})
 }
 
 // DeliveryState is the result of a delivery to a job's recipient, according to its reports. It is empty until one arrives.

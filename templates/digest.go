@@ -220,7 +220,7 @@ func (j *job) joinMail(whole *view, allPlain bool) (members, error) {
 	if err != nil {
 		return nil, err
 	}
-	whole.Subject = escaped(j.catalogue.In(j.language).Count("digest.title", len(whole.items)))
+	whole.Subject = escaped(j.digestWords(j.language, len(whole.items)).Count("digest.title", len(whole.items)))
 	d, err := j.run(f, f.parts, whole, lengths{})
 	if err != nil || allPlain && d.printsNoLink() { // the layout needs variables or a link that these items lack
 		d, err = j.run(f, f.bare, whole, lengths{})

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // htmlSet has the template "t", with that part "html" and optional layout. Definitions may follow page after "§".
@@ -39,9 +40,9 @@ func sentHTML(t testing.TB, set *Set, a, b any) (page, warnings string) {
 	payload, err := Payload("t", "", map[string]any{"a": a, "b": b})
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload, UnsubscribeURL: "https://example.com/u"}
-	notes, err := set.prepare(context.Background(), &d)
+	p, err := set.prepare(&d, content.Unread(context.Background()))
 	require.NoError(t, err)
-	for _, n := range notes {
+	for _, n := range p.notes {
 		warnings += n.text + "\n"
 	}
 	return text(membersOf(d.Payload)["html"]), warnings

@@ -54,6 +54,7 @@ type library struct {
 // file is a template for one channel and locale.
 type file struct {
 	path     string
+	version  string
 	language string // "" if neither the name nor Config.Locale gives one
 	markup   markup
 	limits   size.Format // "" if only a message's members can reveal them
@@ -304,6 +305,7 @@ func (l *library) compileParts(name, key string, own, shared trees) (f *file, er
 	if err := checkCalls(own, all, shared); err != nil {
 		return nil, err
 	}
+	f.setVersion(own, shared, all)
 	for _, part := range partNames {
 		if own[part] == nil {
 			continue

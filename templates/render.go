@@ -68,6 +68,8 @@ type job struct {
 	// known are lengths that made the same variables fit for another user. chosen are those that fit searched for.
 	known, chosen map[int]int
 
+	dependencies []string // see dependOn
+
 	notes []note
 	// cutSubject makes scheduling refuse a sensitive message, of which nothing else is ever cut.
 	cutSubject *size.Excess
@@ -213,6 +215,7 @@ type draft struct {
 
 // run executes f.parts or f.bare. It omits the parts that are empty.
 func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (draft, error) {
+	j.dependOn(f.version)
 	d, left := draft{members: members{}}, maxRenderedBytes
 	for _, part := range partNames {
 		if parts[part] == nil {

@@ -13,12 +13,12 @@ import (
 )
 
 // translate returns the worker's default summary in the default language. It keeps what an earlier hook has changed.
-func (l *library) translate(d *notifyq.Delivery) json.RawMessage {
+func (j *job) translate(d *notifyq.Delivery) json.RawMessage {
 	payloads := make([]json.RawMessage, len(d.Items))
 	for i, item := range d.Items {
 		payloads[i] = item.Payload
 	}
-	translations := summaries.Translations(string(d.Channel), payloads, l.catalogue.In(l.locale))
+	translations := summaries.Translations(string(d.Channel), payloads, j.digestWords(j.locale, len(payloads)))
 	m, changed := membersOf(d.Payload), false
 	for _, name := range []string{"subject", "title", "text"} {
 		if own := cmp.Or(translations[text(m[name])], text(m[name])); own != text(m[name]) {
@@ -111,7 +111,7 @@ func sectionsOf(m members) string {
 
 // message counts the items that have no line.
 func (s *summary) message(lines []string) members {
-	words := s.catalogue.In(s.language)
+	words := s.digestWords(s.language, len(s.items))
 	title := words.Count("digest.title", len(s.items))
 	if more := len(s.items) - len(lines); len(lines) == 0 {
 		lines = []string{s.markup.escape(title)}

@@ -89,7 +89,7 @@ func New(cfg Config) (*Set, error) {
 	s.samples = sample.NewSource(s.preview, func() map[string][]string {
 		l, _ := s.current() // while a file is broken, it is the previous version
 		return l.stems
-	})
+	}, s.display)
 	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
 		l, _ := s.current()
 		return l.catalogue, l.locale
@@ -123,7 +123,12 @@ func (s *Set) current() (*library, error) {
 
 // Attach makes a client refuse a job whose template, file or variable is missing. This covers every channel, fallbacks and
 // digest items. Call it before NewClient. The validators in cfg then see rendered payloads, whether they are set before or after.
-func (s *Set) Attach(cfg *notifyq.ClientConfig) { core.Attach(cfg, s.wrapValidators) }
+//
+// The client's Reveal method, and thus the console, also renders messages with s.
+func (s *Set) Attach(cfg *notifyq.ClientConfig) {
+	core.RecordOf(cfg).Templates = sample.SourceOf(s)
+	core.Attach(cfg, s.wrapValidators)
+}
 
 // wrapValidators can be repeated, because the inner wrappers then see a payload that is already rendered.
 func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
@@ -237,9 +242,13 @@ func standIn(kept members) json.RawMessage {
 // Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
 // cannot render a translation, it uses the default language. If that fails too, it logs the reason and returns an error that keeps the job pending without using an attempt.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
-	notes, err := s.prepare(ctx, d)
+	p, err := s.prepare(d, content.Unread(ctx))
+	if p.untranslated != nil && s.shouldLog(p.untranslated.Error()) {
+		s.cfg.Logger.WarnContext(ctx, "template.translation_failed", "jobId", d.Key, "channel", d.Channel, "error", p.untranslated.Error())
+	}
 	if err == nil {
-		for _, n := range notes[:min(len(notes), maxWarnings)] {
+		content.SetVersion(ctx, p.version)
+		for _, n := range p.notes[:min(len(p.notes), maxWarnings)] {
 			content.Warn(ctx, n.text)
 		}
 		return nil
@@ -263,27 +272,31 @@ func (s *Set) shouldLog(reason string) bool {
 	return true
 }
 
-func (s *Set) prepare(ctx context.Context, d *notifyq.Delivery) ([]note, error) {
+// prepared describes how a delivery was rendered.
+type prepared struct {
+	notes        []note
+	version      string
+	usedZone     bool
+	untranslated error // why the default language was used
+}
+
+func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error)) (prepared, error) {
 	if !isSummary(d) && !content.IsTemplate(d.Payload) {
-		return nil, nil
+		return prepared{}, nil
 	}
 	l, err := s.current()
 	if err != nil {
-		return nil, err
+		return prepared{}, err
 	}
 	start := job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
-	start.unread = sync.OnceValues(content.Unread(ctx))
+	start.unread = sync.OnceValues(unread)
 	j, again := start, start
-	if err = j.prepare(d); err == nil {
-		return j.notes, nil
+	again.untranslated = true
+	if err = j.prepare(d); err == nil || again.prepare(d) != nil {
+		return prepared{notes: j.notes, version: versionOf(j.dependencies), usedZone: j.usedZone}, err
 	}
-	if again.untranslated = true; again.prepare(d) != nil {
-		return nil, err
-	}
-	if s.shouldLog(err.Error()) {
-		s.cfg.Logger.WarnContext(ctx, "template.translation_failed", "jobId", d.Key, "channel", d.Channel, "error", err.Error())
-	}
-	return append([]note{{text: "the default language was used, because of " + err.Error()}}, again.notes...), nil
+	notes := append([]note{{text: "the default language was used, because of " + err.Error()}}, again.notes...)
+	return prepared{notes, versionOf(again.dependencies), again.usedZone, err}, nil
 }
 
 // prepare leaves d unchanged if it fails.

@@ -51,6 +51,7 @@ type Job struct {
 	verdict          gate.Verdict
 	prepares         bool // it goes to the Prepare hook
 	preparing        bool
+	rendering        string // from that hook
 
 	unresolved    bool // it must go to the Resolve hook before the gate
 	resolvedAgain bool // the starter has just had it resolved

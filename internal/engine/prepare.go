@@ -18,10 +18,11 @@ import (
 
 // Prepared is the result of the Prepare hook. At most one of Payload, Verdict and Failure is set.
 type Prepared struct {
-	Payload []byte
-	Warning string // about Payload, which it never quotes
-	Verdict gate.Verdict
-	Failure *Result
+	Payload   []byte
+	Warning   string // about Payload, which it never quotes
+	Rendering string // of Payload; see store.Sent
+	Verdict   gate.Verdict
+	Failure   *Result
 }
 
 // unbatchedFor is how long a provider gets single jobs after Prepare has produced one that it cannot batch.
@@ -32,6 +33,14 @@ func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
 
 // Essential reports whether the gate found j's category to be essential.
 func (j *Job) Essential() bool { return j.verdict.Essential }
+
+// sentRendering is set for every digest, because a missing record means that an earlier release may have rendered it.
+func (j *Job) sentRendering() string {
+	if j.DigestSize > 0 && !j.prepares {
+		return store.SentAsStored
+	}
+	return j.rendering
+}
 
 func (cfg *Config) prepares(job *store.Claimed) bool {
 	return cfg.Prepare != nil && (cfg.NeedsPrepare == nil || cfg.NeedsPrepare(job))
@@ -76,7 +85,7 @@ func (e *Engine) runHook(j *Job) bool {
 	began := time.Now()
 	p := e.awaitHook(j)
 	if p.Failure == nil && p.Verdict.Action == gate.Pass {
-		if j.Payload = p.Payload; !strings.Contains(j.Warning, p.Warning) {
+		if j.Payload, j.rendering = p.Payload, p.Rendering; !strings.Contains(j.Warning, p.Warning) {
 			j.Warning = strings.TrimPrefix(j.Warning+"; "+p.Warning, "; ")
 		}
 		return true

@@ -117,7 +117,7 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		case sent:
 			b.Sent = append(b.Sent, store.Sent{
 				ID: id, Token: token, RedriveCount: o.job.RedriveCount, ProviderID: o.result.ProviderID, Warning: o.result.Warning,
-				Location: location,
+				Location: location, Rendering: o.job.sentRendering(),
 			})
 		case retried:
 			b.Retried = append(b.Retried, store.Retried{

@@ -27,6 +27,7 @@ var outcomeColumns = []struct{ name, usual string }{
 	{"provider", "q.provider"},
 	{"provider_id", ""},
 	{"warning", ""},
+	{"rendering", ""},
 }
 
 // ending describes how a statement ends jobs. Every statement that writes an outcome is built from one, except in the SQL

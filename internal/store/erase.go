@@ -44,7 +44,7 @@ var eraseFinishedSQL = register(`
 with mine as materialized (
     select o.id from @notification_outcomes o where o.id = any($1::uuid[])
 ), outcome as (
-    update @notification_outcomes o set last_error = null, provider_id = null, warning = null
+    update @notification_outcomes o set last_error = null, provider_id = null, warning = null, rendering = null
       from mine where o.id = any(array[mine.id])
 ), attempt as (
     update @notification_attempts a set error = null from mine where a.id = any(array[mine.id])

@@ -258,6 +258,7 @@ func (p *planTables) explainPlans() map[string]planned {
 		},
 		"note who looks": {sql: p.store.sql(auditRevealSQL), args: []any{id, "many", "ann", "asked"}, reads: []string{"notifications_pkey"}},
 		"reveal":         {sql: p.store.sql(revealSQL), args: []any{id}, reads: []string{"notifications_pkey", "notification_queue_pkey", "notification_outcomes_pkey"}},
+		"render state":   {sql: p.store.sql(renderStateSQL), args: []any{id}, reads: []string{"notifications_pkey", "notification_queue_pkey", "notification_outcomes_pkey"}},
 		"keys that begin alike": {
 			sql: p.store.sql(jobsByPrefixSQL), args: []any{"k1000", "k1000\U0010ffff", nil}, free: true, sorts: 1,
 			reads: []string{"notifications_idempotency", "notifications_pkey", "notification_queue_pkey", "notification_outcomes_pkey"},

@@ -18,6 +18,7 @@ type Sent struct {
 	RedriveCount int32 // as claimed; determines the event's id
 	ProviderID   string
 	Warning      string
+	Rendering    string      // an encoded Rendering, or empty
 	Location     RowLocation // where the claim left its row; not Valid: unknown
 }
 
@@ -119,16 +120,17 @@ with {end}, event as (
 select array_agg(id) from gone`
 
 var (
-	sentSQL     = registerSent(`q.ctid = any($7::tid[]) and q.id = f.id`)
+	sentSQL     = registerSent(`q.ctid = any($8::tid[]) and q.id = f.id`)
 	sentByIDSQL = registerSent(`q.id = any(array[f.id])`)
 )
 
 func registerSent(found string) statement {
 	return register(sentTemplate, "{end}", ending{
 		rows: `using (select unnest($1::uuid[]) as id, unnest($2::uuid[]) as token, unnest($3::text[]) as provider_id,
-                   unnest($5::uuid[]) as event, unnest($6::text[]) as warning, generate_subscripts($1::uuid[], 1)) f
+                   unnest($5::uuid[]) as event, unnest($6::text[]) as warning, unnest($7::text[]::json[]) as rendering,
+                   generate_subscripts($1::uuid[], 1)) f
      where {found} and q.claim_token = f.token`,
-		set:       outcomeValues{"status": `{sent}`, "provider_id": `f.provider_id`, "warning": `f.warning`},
+		set:       outcomeValues{"status": `{sent}`, "provider_id": `f.provider_id`, "warning": `f.warning`, "rendering": `f.rendering`},
 		returning: `q.channel, f.event`,
 	}.ctes(), "{found}", found)
 }
@@ -385,6 +387,7 @@ func sentArgs(all []Sent, events bool) []any {
 		events,
 		column(all, func(f *Sent) pgtype.UUID { return pgUUID(eventID(f.ID, StatusSent, f.RedriveCount)) }),
 		sparse(func(f *Sent) pgtype.Text { return optional(f.Warning) }).array(all),
+		sparse(func(f *Sent) pgtype.Text { return optional(f.Rendering) }).array(all),
 	}
 }
 

@@ -4,6 +4,7 @@ package sample
 import (
 	"slices"
 	"strings"
+	"time"
 )
 
 // Renderer returns the channel and payload of a template file with its directory's sample.json, alone or as a digest.
@@ -11,12 +12,15 @@ type Renderer func(file string, digest bool) (channel string, payload []byte, er
 
 // Source is embedded in templates.Set. It exports no field or method, so it is invisible to users.
 type Source struct {
-	render Renderer
-	files  func() map[string][]string
+	render  Renderer
+	files   func() map[string][]string
+	display func(*Job) ([]byte, string, error)
 }
 
-// NewSource returns a Source for [Of] and [Files].
-func NewSource(r Renderer, files func() map[string][]string) Source { return Source{r, files} }
+// NewSource returns a Source for [Of], [Files] and [Display].
+func NewSource(r Renderer, files func() map[string][]string, display func(*Job) ([]byte, string, error)) Source {
+	return Source{r, files, display}
+}
 
 func (s *Source) sampleSource() *Source { return s }
 
@@ -29,6 +33,24 @@ func Of(set Set) Renderer { return set.sampleSource().render }
 // Files returns, for each template, the channels that have a file in the default language. They are spelled as [Stem] returns
 // them. The result must not be modified.
 func Files(set Set) map[string][]string { return set.sampleSource().files() }
+
+// SourceOf returns the Source in set.
+func SourceOf(set Set) *Source { return set.sampleSource() }
+
+// Job has the fields of a notifyq.Delivery that rendering reads.
+type Job struct {
+	Channel, User, Category, TimeZone, Link, DigestKey string
+	Essential, IsDigest                                bool
+	FirstAttemptAt                                     time.Time
+	Payload                                            []byte
+	Unread                                             func() (int, error) // called at most once
+
+	UsedZone bool // set by Display if the message has a time
+}
+
+// Display renders a stored job without side effects. version identifies the templates that it used, also after an error. It is
+// empty if they could not be loaded.
+func Display(s *Source, j *Job) (payload []byte, version string, err error) { return s.display(j) }
 
 // MissingFile is a channel of a category for which the category's template has no file in the default language.
 type MissingFile struct{ Category, Channel string }

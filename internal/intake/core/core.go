@@ -28,6 +28,8 @@ type Parts struct {
 
 	// MissingFiles is called by the health report, if it is set.
 	MissingFiles *atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)]
+	// Templates holds the templates with which Reveal renders messages, if any.
+	Templates *atomic.Pointer[sample.Source]
 	// Directory holds the person.Directory of package users, which the console must not import.
 	Directory *atomic.Value
 
@@ -74,6 +76,8 @@ type Record[C any] struct {
 	wrap func(*C)
 	// Calls counts the calls of Attach.
 	Calls int
+	// Templates are those that were attached to a client.
+	Templates *sample.Source
 	// NeedsPrepare selects the jobs for a worker's Prepare hook, or is nil for all. It is called after Resolve, and must not block.
 	NeedsPrepare func(*store.Claimed) bool
 }

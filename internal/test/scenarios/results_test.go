@@ -52,7 +52,8 @@ func (r *runner) violations(ctx context.Context) (found []violation, err error) 
 	if err := r.link(page.Jobs); err != nil {
 		return nil, err
 	}
-	return append(found, r.ledger.check()...), nil
+	shown, err := r.checkShownMessages(ctx)
+	return slices.Concat(found, r.ledger.check(), shown), err
 }
 
 func (r *runner) readDeliveries(ctx context.Context) (all []notifyq.DeliverabilityCounts, err error) {

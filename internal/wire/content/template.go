@@ -2,6 +2,7 @@ package content
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,8 +20,9 @@ var ErrUnrendered = errors.New("the template was not rendered")
 
 // Warnings collects what a Prepare hook wants stored with its job. It is safe for concurrent use.
 type Warnings struct {
-	mu   sync.Mutex
-	text string
+	mu      sync.Mutex
+	text    string
+	version string
 }
 
 type warningsKey struct{}
@@ -43,6 +45,22 @@ func Warn(ctx context.Context, text string) {
 		defer w.mu.Unlock()
 		w.text = strings.TrimPrefix(w.text+"; "+text, "; ")
 	}
+}
+
+// SetVersion records the version of the templates that rendered the job that is being prepared, if any.
+func SetVersion(ctx context.Context, version string) {
+	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok && version != "" {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.version = cmp.Or(w.version, version) // a second hook sees a payload that is already rendered
+	}
+}
+
+// Version returns the value of [SetVersion], or "".
+func (w *Warnings) Version() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.version
 }
 
 // ErrNoInbox means that the job that is being prepared has no user whose unread items could be counted.

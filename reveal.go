@@ -1,0 +1,241 @@
+package notifyq
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"html"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
+)
+
+// Revealed holds a job, its payload and its message, including personal data.
+type Revealed struct {
+	Job     Job
+	Payload json.RawMessage // as stored; null if the job is sensitive or was erased
+	// Message is the payload as a provider gets it, without a working unsubscribe link. A template or digest is rendered again,
+	// with the client's templates; see Set.Attach in package templates. Message is nil if it cannot be shown, and for an item of
+	// a digest. It is only a preview unless Job.Status is SENT.
+	Message json.RawMessage
+	// TemplateState is "unchanged", "changed" or "unknown". It compares the client's templates with those that the job was sent
+	// with. It is empty if the job was not sent, has no template, is sensitive or was erased.
+	TemplateState string
+	// Notes are sentences to show with Message. They say why it is missing, or how it may differ from what was sent. Their wording
+	// can change.
+	Notes []string
+}
+
+// Reveal returns a job with its payload and message, and records the access in the audit log (the operations table). Use it in
+// tools that mask recipients, errors and payloads by default. op.Reason is required. If the audit entry cannot be
+// written, Reveal returns an error and no data. For an erased job, it returns the fields that remain.
+//
+// It returns [ErrNotFound] if the job does not exist or belongs to another tenant.
+func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Revealed, error) {
+	var err error
+	if strings.TrimSpace(op.Reason) == "" {
+		err = invalid("Reason", "must not be blank")
+	}
+	var state store.RenderState // for an item, that of its digest
+	r, err := perform(ctx, c, ownTx, action[Revealed]{
+		name: "reveal", op: op, check: err,
+		run: func(q store.Querier) (Revealed, error) {
+			found, err := c.store.Reveal(ctx, q, id, c.tenant, store.By(op))
+			if err != nil || len(found) == 0 {
+				return Revealed{}, cmp.Or(err, ErrNotFound)
+			}
+			state, err = c.store.RenderState(ctx, q, cmp.Or(found[0].Job.DigestID, id))
+			return Revealed{Job: c.job(&found[0].Job), Payload: found[0].Payload}, err
+		},
+		done: func(r Revealed) { c.logJob("job.revealed", op)(r.Job) },
+	})
+	switch {
+	case err != nil:
+	case !r.Job.ErasedAt.IsZero():
+		r.note("The payload was erased with the recipient's data.")
+	case r.Job.Sensitive:
+		r.note("The message of a sensitive job is never shown.")
+	case r.Job.Digest.Window > 0:
+		r.note("This item is not sent as a message of its own. " + itemNote(&r.Job, state))
+	default:
+		c.addMessage(ctx, &r, state) // after the commit, because a template cannot be interrupted
+	}
+	return r, err
+}
+
+func (r *Revealed) note(text string) { r.Notes = append(r.Notes, text) }
+
+func itemNote(item *Job, ofDigest store.RenderState) string {
+	switch id := item.DigestID.String(); {
+	case item.Status == StatusPending || item.Status == StatusProcessing:
+		return "It is waiting for its digest."
+	case item.DigestID == uuid.Nil:
+		return "It ended before it joined a digest."
+	case !ofDigest.Exists:
+		return "Its digest has been deleted."
+	case !ofDigest.Sent:
+		return "Its digest " + id + " is not recorded as sent."
+	case ofDigest.Rendering != nil && slices.Contains(ofDigest.Rendering.Omitted, item.ID):
+		return "It was read or retracted, so its digest " + id + " was sent without it."
+	default:
+		return "Reveal its digest " + id + " to see the message."
+	}
+}
+
+func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.RenderState) {
+	j, set, sent := &r.Job, c.templates.Load(), r.Job.Status == StatusSent
+	if !sent && j.AttemptCount+j.RedriveCount == 0 && j.LastError == "" {
+		r.note("This message has not been sent.")
+	} else if !sent {
+		r.note("This message is not recorded as sent. The job's attempts show whether a provider may have accepted it.")
+	}
+	templated := content.IsTemplate(r.Payload) || j.DigestSize > 0 && digest.HasTemplates(r.Payload)
+	switch {
+	case state.Rendering != nil:
+		templated = templated || state.Rendering.Version != ""
+	case !templated && j.DigestSize == 0:
+		r.Message = r.Payload
+		return
+	default:
+		templated = templated || set != nil // templates also combine plain items
+		state.Rendering = c.assumeRendering(ctx, r)
+	}
+	if templated && sent {
+		r.TemplateState = "unknown"
+	}
+	if !templated {
+		set = nil
+	} else if set == nil {
+		r.note("This process does not have the templates, so it cannot show the message. Set TEMPLATES_DIR, or attach the templates to the client.")
+		return
+	}
+	if err := r.render(set, state); err != nil {
+		r.note("The message cannot be rendered now: " + err.Error() + ".")
+	}
+}
+
+// assumeRendering stands in for a missing record. It does not read the user, because revealing gives no access to users.
+func (c *Client) assumeRendering(ctx context.Context, r *Revealed) *store.Rendering {
+	j := &r.Job
+	if j.Status == StatusSent {
+		r.note("It is unknown whether a template has changed since this message was sent. An earlier release sent it, or only a delivery report confirmed it.")
+	}
+	if j.User != "" && j.DigestSize > 0 {
+		r.note("All items are shown, including any that are omitted from the real message because they were read or retracted.")
+	}
+	assumed := &store.Rendering{TimeZone: j.TimeZone}
+	if j.Category == "" {
+		return assumed
+	}
+	p, err := c.ForTenant(j.Tenant).Policies().Get(ctx, j.Category)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		r.note("The category's policy could not be read, so an unsubscribe link may be missing.")
+	}
+	if assumed.Essential = p.Essential; p.Unsubscribe {
+		assumed.LinkBytes = len(shownLink)
+	}
+	return assumed
+}
+
+// render sets r.Message, and compares it with the record. set is nil if the job needs no templates.
+func (r *Revealed) render(set *sample.Source, state store.RenderState) error {
+	j, was := &r.Job, state.Rendering
+	var link, version string
+	if was.LinkBytes > 0 {
+		link = shownLink + strings.Repeat("x", max(was.LinkBytes-len(shownLink), 0))
+	}
+	payload, err := r.withoutItems(was.Omitted)
+	if err == nil && set != nil {
+		job := &sample.Job{
+			Channel: string(j.Channel), User: j.User, Category: j.Category, TimeZone: was.TimeZone, Link: link, Essential: was.Essential,
+			FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)), Payload: payload, IsDigest: j.DigestSize > 0, DigestKey: j.Digest.Key,
+			Unread: func() (int, error) {
+				if state.Unread == nil {
+					r.note("The number of unread items was not recorded, and is shown as 1.")
+					return 1, nil
+				}
+				return *state.Unread, nil
+			},
+		}
+		payload, version, err = sample.Display(set, job)
+		if job.UsedZone && j.User != "" && was.Version == "" {
+			r.note("Times are shown in " + cmp.Or(was.TimeZone, "UTC") + ", which may not be the user's time zone.")
+		}
+	}
+	if err == nil {
+		r.Message = withShownLink(payload, link)
+	}
+	if version != "" && was.Version != "" {
+		if version != was.Version {
+			r.TemplateState = "changed"
+			r.note("The template has changed since this message was sent. What is shown uses the current template.")
+			return err
+		}
+		r.TemplateState = "unchanged"
+	}
+	if err == nil && was.Checksum != nil && *was.Checksum != checksum(r.Message) {
+		r.note("The sent message differed from this one, for example because of a Prepare hook or a template function.")
+	}
+	return err
+}
+
+// withoutItems returns the payload without some items of its digest. A digest has copies of its items, so their jobs may be gone.
+func (r *Revealed) withoutItems(omitted []uuid.UUID) ([]byte, error) {
+	if len(omitted) == 0 {
+		return r.Payload, nil
+	}
+	items, err := digest.Items(r.Payload)
+	items = slices.DeleteFunc(items, func(item digest.Item) bool { return slices.Contains(omitted, item.ID) })
+	if err != nil || len(items) == 0 { // the application's hook may have cleared Delivery.Items
+		return r.Payload, err
+	}
+	r.note(fmt.Sprintf("The digest was sent with %d of its %d items. Read or retracted items were omitted.", len(items), r.Job.DigestSize))
+	return digest.Rewrite(string(r.Job.Channel), r.Job.Digest.Key, items)
+}
+
+// shownLink replaces the unsubscribe link. Its top-level domain is reserved, and never resolves.
+const shownLink = "https://unsubscribe.invalid/link"
+
+func withShownLink(payload []byte, link string) []byte {
+	if link == "" {
+		return payload
+	}
+	for _, spelling := range slices.Compact([]string{link, html.EscapeString(link), url.QueryEscape(link)}) {
+		if bytes.Contains(payload, []byte(spelling)) {
+			payload = bytes.ReplaceAll(payload, []byte(spelling), []byte(shownLink))
+		}
+	}
+	return optout.Fill(payload, shownLink)
+}
+
+func checksum(message []byte) uint16 { return uint16(crc32.ChecksumIEEE(message)) }
+
+// renderingOf returns the record of a delivery that has passed the Prepare hook, or "" if it needs none. items are those that
+// the hook was given.
+func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, version string) string {
+	if j.Sensitive || !j.Templated && j.DigestSize == 0 && version == "" {
+		return ""
+	}
+	r := store.Rendering{
+		Version: version, TimeZone: d.TimeZone, LinkBytes: len(d.UnsubscribeURL), Essential: d.Essential,
+		Checksum: new(checksum(withShownLink(d.Payload, d.UnsubscribeURL))),
+	}
+	for _, item := range items {
+		if len(d.Items) < len(items) && !slices.ContainsFunc(d.Items, func(kept DigestItem) bool { return kept.ID == item.ID }) {
+			r.Omitted = append(r.Omitted, item.ID)
+		}
+	}
+	return r.Encode()
+}

@@ -1,0 +1,81 @@
+package templates
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strings"
+	"text/template/parse"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/base/sample"
+	summaries "github.com/notifyq/notifyq/internal/policy/digest"
+)
+
+// versionOf hashes texts. Versions are stored, so a change here makes every template look changed.
+func versionOf(texts []string) string {
+	sum := sha256.Sum256([]byte(strings.Join(texts, "\x00")))
+	return hex.EncodeToString(sum[:6])
+}
+
+// setVersion covers only the definitions that f can reach, so that a new email footer does not change an SMS.
+func (f *file) setVersion(own, shared, all trees) {
+	texts, seen := []string{f.language}, map[*parse.Tree]bool{nil: true}
+	var add func(name string, tree *parse.Tree)
+	add = func(name string, tree *parse.Tree) {
+		if seen[tree] {
+			return
+		}
+		seen[tree], texts = true, append(texts, name, tree.Root.String())
+		walk(tree.Root, func(node parse.Node) {
+			if call, ok := node.(*parse.TemplateNode); ok {
+				add(call.Name, all[call.Name])
+			}
+		})
+	}
+	for _, name := range slices.Sorted(maps.Keys(own)) {
+		add(name, own[name])
+		if f.mail && slices.Contains(partNames, name) {
+			add(name, shared[name])
+		}
+	}
+	f.version = versionOf(texts)
+}
+
+// dependOn adds a file's version, or a text of the catalogue, to the version of the message.
+func (j *job) dependOn(texts ...string) {
+	for _, text := range texts {
+		if !slices.Contains(j.dependencies, text) {
+			j.dependencies = append(j.dependencies, text)
+		}
+	}
+}
+
+// digestWords returns the catalogue's words for a digest of n items.
+func (j *job) digestWords(language string, n int) locale.Words {
+	w := j.catalogue.In(language)
+	j.dependOn(w.Count("digest.title", n), w.Count("digest.more", n), w.Text("digest.unsubscribe"))
+	return w
+}
+
+// display renders a stored job as a worker does, but logs nothing.
+func (s *Set) display(j *sample.Job) (payload []byte, version string, err error) {
+	d := notifyq.Delivery{
+		Channel: notifyq.Channel(j.Channel), User: j.User, Category: j.Category, TimeZone: j.TimeZone, UnsubscribeURL: j.Link,
+		Essential: j.Essential, FirstAttemptAt: j.FirstAttemptAt, Payload: j.Payload, DigestKey: j.DigestKey,
+	}
+	if j.IsDigest {
+		items, err := summaries.Items(j.Payload)
+		if err != nil {
+			return nil, "", err
+		}
+		for _, item := range items {
+			d.Items = append(d.Items, notifyq.DigestItem(item))
+		}
+	}
+	p, err := s.prepare(&d, j.Unread)
+	j.UsedZone = p.usedZone
+	return d.Payload, p.version, err
+}

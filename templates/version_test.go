@@ -1,0 +1,20 @@
+package templates
+
+import (
+	"testing"
+	"testing/fstest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/base/sample"
+)
+
+// Sent jobs store the version, so neither a release of notifyq nor one of Go may change it.
+func TestVersionsAreStable(t *testing.T) {
+	t.Parallel()
+	set, err := New(Config{FS: fstest.MapFS{"a/sms.tmpl": {Data: []byte(`{{/* comment */}}Hi {{ with .User.ID }}{{ . }}{{ end }}`)}}})
+	require.NoError(t, err)
+	_, version, err := set.display(&sample.Job{Channel: "SMS", Payload: []byte(`{"$notifyqTemplate":{"name":"a"}}`)})
+	require.NoError(t, err)
+	require.Equal(t, "d216e057935c", version)
+}
