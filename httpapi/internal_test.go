@@ -36,7 +36,7 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 		"Policy":           func(s string) error { _, _, err := a.decodePolicy([]byte(s)); return err },
 		"CancelByKey":      func(s string) error { _, err := decodeCancelByKey([]byte(s)); return err },
 		"Erase":            func(s string) error { _, err := decodeErase([]byte(s)); return err },
-		"revealBody":       func(s string) error { _, err := decodeReason([]byte(s)); return err },
+		"revealBody":       func(s string) error { _, err := decodeReveal([]byte(s)); return err },
 		"Search":           func(s string) error { _, _, err := a.decodeSearch([]byte(s)); return err },
 		"tenantLimitsBody": func(s string) error { _, err := a.decodeLimits([]byte(s), &notifyq.TenantLimits{}); return err },
 	}

@@ -324,6 +324,26 @@ func (a *apiHandler) decodeBulkCancel(body []byte) (p notifyq.CancelParams, spel
 
 type revealBody struct {
 	Reason string `json:"reason" minLength:"1" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+	// Message is optional because it can double the size of the response.
+	Message bool `json:"message,omitempty" doc:"Also return the rendered message"`
+}
+
+func decodeReveal(body []byte) (r revealBody, err error) {
+	d := decoder{whole: "body", model: (*revealBody)(nil)}
+	if len(body) == 0 || !d.object(body) {
+		return r, d.err()
+	}
+	for name, value := range d.members(body) {
+		switch field := string(name); field {
+		case "reason":
+			r.Reason = d.text(field, value)
+		case "message":
+			r.Message = d.boolean(field, value)
+		default:
+			d.unknown(name)
+		}
+	}
+	return r, d.err()
 }
 
 func (a *apiHandler) revealEndpoint() endpoint {
@@ -339,12 +359,20 @@ func (a *apiHandler) revealEndpoint() endpoint {
 		successes: []success{{status: http.StatusOK, doc: "The job and its payload", body: api.Revealed{}}},
 		problems:  []int{http.StatusNotFound},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			id, op, err := c.jobAction()
+			id, err := c.pathID()
 			if err != nil {
 				return reply{}, err
 			}
-			r, err := c.client.Reveal(ctx, id, op)
-			return reply{body: api.Revealed{Job: api.NewJob(&r.Job), Payload: r.Payload}}, err
+			asked, err := decodeReveal(c.body)
+			if err != nil {
+				return reply{}, err
+			}
+			r, err := c.client.Reveal(ctx, id, c.operation(asked.Reason))
+			body := api.Revealed{Job: api.NewJob(&r.Job), Payload: r.Payload}
+			if asked.Message {
+				body.Message = &api.RevealedMessage{Payload: r.Message, TemplateState: api.Text(r.TemplateState), Notes: append([]string{}, r.Notes...)}
+			}
+			return reply{body: body}, err
 		},
 	}
 }

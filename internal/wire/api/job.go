@@ -201,9 +201,24 @@ type JobEvent struct {
 
 // Revealed is the only response that contains a payload.
 type Revealed struct {
-	_       struct{}        `additionalProperties:"true"`
-	Job     Job             `json:"job"`
-	Payload json.RawMessage `json:"payload" doc:"Null if the job was erased"`
+	_       struct{}         `additionalProperties:"true"`
+	Job     Job              `json:"job"`
+	Payload json.RawMessage  `json:"payload" doc:"As stored. Null if the job is sensitive or was erased"`
+	Message *RevealedMessage `json:"message,omitempty" doc:"Only if the request asked for it"`
+}
+
+// RevealedMessage is a job's message, rendered again.
+type RevealedMessage struct {
+	_             struct{}        `additionalProperties:"true"`
+	Payload       json.RawMessage `json:"payload" doc:"What a provider gets, without a working unsubscribe link. Only a preview unless the job is SENT. Null if it cannot be shown"`
+	TemplateState Text            `json:"templateState" doc:"unchanged, changed or unknown, since the job was sent. Null if it was not sent or has no template"`
+	Notes         []string        `json:"notes" nullable:"false" doc:"Why the message is missing, or how it may differ from what was sent. The wording can change"`
+}
+
+// Reveal is the request for a Revealed.
+type Reveal struct {
+	Reason  string `json:"reason"`
+	Message bool   `json:"message,omitempty"`
 }
 
 // ArchivedJob is one line of an archive file.
