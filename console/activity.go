@@ -4,9 +4,13 @@ import (
 	"context"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 )
 
@@ -22,8 +26,8 @@ type jobRow struct {
 // Note explains a job whose status or due time would be misleading. It is "" for other jobs.
 func (j jobRow) Note() string {
 	switch {
-	case j.Reason == notifyq.ReasonDigested && j.Digest.Window > 0:
-		return "Included in a digest"
+	case j.Status == notifyq.StatusCancelled:
+		return cancellation(&j.Job)
 	case j.Status != notifyq.StatusPending:
 		return ""
 	case heldByGroup(&j.Job):
@@ -32,6 +36,49 @@ func (j jobRow) Note() string {
 		return "Fallback, not started"
 	default:
 		return ""
+	}
+}
+
+func inDigest(digestID uuid.UUID) bool { return digestID != uuid.Nil }
+
+// cancellation returns the masked reason of a cancelled job.
+func cancellation(j *notifyq.Job) string {
+	if inDigest(j.DigestID) {
+		return "Included in a digest"
+	}
+	if jobtext.IsFreeText(j.Reason) {
+		return "“" + maskedReason(j.Reason) + "”"
+	}
+	return jobtext.Cancellation(j.Reason, j.ErrorCode)
+}
+
+// hideFreeText keeps a written reason from a tenant's viewer, as Explain does.
+func (req *request) hideFreeText(j *notifyq.Job) {
+	if req.viewer.Tenant != nil && j.Status == notifyq.StatusCancelled && jobtext.IsFreeText(j.Reason) {
+		j.Reason = ""
+	}
+}
+
+// Key returns the masked key that the application chose. A digest has none, so it is described instead.
+func (j jobRow) Key() string {
+	if j.DigestSize > 0 {
+		return strings.TrimSuffix("Digest of "+count(j.DigestSize, "item")+": "+mask.Key(j.Digest.Key, j.Recipient), ": ")
+	}
+	return mask.Key(jobtext.CallerKey(j.IdempotencyKey), j.Recipient)
+}
+
+// usePrimaryKeys replaces the generated keys of fallbacks. The new key is masked here, because it can contain the primary's recipient.
+func (req *request) usePrimaryKeys(ctx context.Context, jobs []notifyq.Job) {
+	for i := range jobs {
+		j := &jobs[i]
+		if j.FallbackFor == uuid.Nil {
+			continue
+		}
+		if listed := slices.IndexFunc(jobs, func(other notifyq.Job) bool { return other.ID == j.FallbackFor }); listed >= 0 {
+			j.IdempotencyKey = jobRow{Job: jobs[listed]}.Key()
+		} else if primary, err := req.client.Get(ctx, j.FallbackFor); err == nil { // retention may have deleted it
+			j.IdempotencyKey = jobRow{Job: primary}.Key()
+		}
 	}
 }
 
@@ -89,6 +136,10 @@ func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool
 			if page.Jobs = jobs; len(jobs) >= perPage {
 				page.ScannedTo = time.Time{}
 			}
+			for i := range jobs {
+				req.hideFreeText(&jobs[i])
+			}
+			req.usePrimaryKeys(ctx, jobs)
 			return page, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/server/mailpreview"
 )
@@ -27,10 +28,24 @@ type jobPage struct {
 	Timeline  part[[]timelineEntry]
 	Similar   string // the URL of the jobs with the same error
 	Revealed  bool
-	Payload   string            // once revealed
-	Truncated bool              // Payload is only the first maxPayloadShown bytes
-	Mail      *mailpreview.Mail // set if the revealed payload is an email
+	CallerKey string // set if the job's own key was generated
+	shownMessage
 }
+
+// shownMessage is the part of a job's page that a reveal adds.
+type shownMessage struct {
+	HasMessage    bool
+	TemplateState string
+	Notes         []string
+	Mail          *mailpreview.Mail
+	Short         *shortMessage
+	Sources       []shownJSON
+}
+
+// shortMessage is the text of an SMS, push or chat message.
+type shortMessage struct{ Title, Text, Body string }
+
+type shownJSON struct{ Label, Text string }
 
 // Redrivable reports whether the job can be redriven. Explain has no advice for a job that was withdrawn or is not needed.
 func (p *jobPage) Redrivable() bool {
@@ -190,6 +205,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 	if err != nil {
 		return err
 	}
+	req.hideFreeText(&why.Job)
 	page := jobPage{Job: why.Job, Unmasked: why.Job.Recipient, Revealed: revealed != nil}
 	page.Similar = groupURL(page.Status, page.Channel, id, failureGroup(&why.Job))
 	for i := range why.Causes {
@@ -202,12 +218,17 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 			page.Causes = append(page.Causes, c)
 		}
 	}
+	keyed := []notifyq.Job{why.Job}
+	req.usePrimaryKeys(req.ctx(), keyed)
+	if key := jobtext.CallerKey(keyed[0].IdempotencyKey); key != page.IdempotencyKey {
+		page.CallerKey = key
+	}
 	if revealed != nil {
-		page.reveal(revealed.Payload, req.w.Header())
+		page.reveal(revealed, req.w.Header())
 	} else {
 		page.Recipient, page.LastError, page.IdempotencyKey = maskedRecipient(page.Recipient), maskedText(page.LastError), mask.Key(page.IdempotencyKey, why.Job.Recipient)
 		page.Warning, page.Digest.Key = maskedText(page.Warning), mask.Key(page.Digest.Key, why.Job.Recipient)
-		page.User = mask.Key(page.User, why.Job.Recipient)
+		page.User, page.CallerKey = mask.Key(page.User, why.Job.Recipient), mask.Key(page.CallerKey, why.Job.Recipient)
 	}
 	page.Timeline = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) ([]timelineEntry, error) {
 		return req.timeline(ctx, &why.Job, revealed != nil)
@@ -219,18 +240,35 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 // maxPayloadShown limits the JSON on the page, because attachments can take many megabytes.
 const maxPayloadShown = 256 << 10
 
-// reveal adds the payload to the page, and renders it if it is an email.
-func (p *jobPage) reveal(payload json.RawMessage, header http.Header) {
-	if p.Truncated = len(payload) > maxPayloadShown; p.Truncated {
-		p.Payload = strings.ToValidUTF8(string(payload[:maxPayloadShown]), "")
-	} else {
-		p.Payload = indented(payload)
+// reveal adds the message and the stored payload to the page.
+func (m *shownMessage) reveal(r *notifyq.Revealed, header http.Header) {
+	m.HasMessage, m.TemplateState, m.Notes = r.Message != nil, r.TemplateState, r.Notes
+	switch {
+	case !r.Job.ErasedAt.IsZero():
+	case r.Message == nil || bytes.Equal(r.Message, r.Payload):
+		m.addSource("JSON", r.Payload)
+	default:
+		m.addSource("Rendered JSON", r.Message)
+		m.addSource("Stored JSON", r.Payload)
 	}
-	if mail, err := mailpreview.Parse(payload); err == nil {
-		p.Mail = &mail
-		if mail.HTML != "" {
+	var short shortMessage
+	channel, _, _ := strings.Cut(string(r.Job.Channel), ".") // a digest's summary is a valid email on every channel
+	if mail, err := mailpreview.Parse(r.Message); err == nil && !slices.Contains([]string{"SMS", "PUSH", "CHAT"}, channel) {
+		if m.Mail = &mail; mail.HTML != "" {
 			mailpreview.AllowFrame(header)
 		}
+	} else if len(r.Message) <= maxPayloadShown && json.Unmarshal(r.Message, &short) == nil && short != (shortMessage{}) {
+		if m.Short = &short; channel == "SMS" {
+			short.Title = ""
+		}
+	}
+}
+
+func (m *shownMessage) addSource(label string, payload json.RawMessage) {
+	if len(payload) > maxPayloadShown {
+		m.Sources = append(m.Sources, shownJSON{label + " (first 256 KiB)", strings.ToValidUTF8(string(payload[:maxPayloadShown]), "")})
+	} else {
+		m.Sources = append(m.Sources, shownJSON{label, indented(payload)})
 	}
 }
 

@@ -103,8 +103,10 @@ func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
 	}
 	add(job.FailedAt, "bad", "Failed: "+reasons[job.Reason])
 	add(job.DeadLetteredAt, "bad", "Dead-lettered: "+reasons[job.Reason])
-	if !cancelled {
-		add(job.CancelledAt, "", "Cancelled")
+	if inDigest(job.DigestID) {
+		add(job.CancelledAt, "open", cancellation(job))
+	} else if !cancelled {
+		add(job.CancelledAt, "", "Cancelled: "+cancellation(job))
 	}
 	add(job.ErasedAt, "", "Recipient data erased")
 	return all

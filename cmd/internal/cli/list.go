@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/base/jobtext"
+	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
 func listCommand() command {
@@ -61,12 +64,12 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 }
 
 func (s *session) listExactly(ctx context.Context, f filter, limit int) (found int, more bool, err error) {
-	var rows [][]string
+	var jobs []job
 	print := func() {
-		if len(rows) > 0 {
-			s.table(jobColumns, rows)
+		if len(jobs) > 0 {
+			s.table(jobColumns, s.jobRows(jobs))
 		}
-		rows = nil
+		jobs = nil
 	}
 	var failed error
 	more, err = s.search(ctx, f, limit, func(j *job) bool {
@@ -75,7 +78,7 @@ func (s *session) listExactly(ctx context.Context, f filter, limit int) (found i
 			failed = s.object(j.raw)
 			return failed == nil
 		}
-		if rows = append(rows, s.jobRow(j)); len(rows) == maxPage { // print page by page so that output starts early
+		if jobs = append(jobs, *j); len(jobs) == maxPage { // print page by page so that output starts early
 			print()
 		}
 		return true
@@ -92,17 +95,58 @@ var jobColumns = []column{
 	{name: "RECIPIENT", minWidth: 12},
 	{name: "ERROR", minWidth: 16, dropOrder: 3},
 	{name: "KEY", dropOrder: 4},
+	{name: "USER", dropOrder: 5},
 }
 
-func (s *session) jobRow(j *job) []string {
+// jobRows gives a fallback the key of its primary, if that is listed too. A request for each would slow down the list.
+func (s *session) jobRows(jobs []job) (rows [][]string) {
+	keys := map[string]string{}
+	for i := range jobs {
+		keys[jobs[i].ID] = jobs[i].callerKey()
+	}
+	for i := range jobs {
+		j := &jobs[i]
+		rows = append(rows, s.jobRow(j, cmp.Or(keys[string(j.FallbackFor)], keys[j.ID])))
+	}
+	return rows
+}
+
+// callerKey returns the key that the application chose. A digest has none, so it is described instead.
+func (j *job) callerKey() string {
+	if j.DigestSize > 0 && j.Digest != nil {
+		return strings.TrimSpace(j.Digest.Key + " (digest of " + number(j.DigestSize) + ")")
+	}
+	return jobtext.CallerKey(j.IdempotencyKey)
+}
+
+// shownStatus keeps an item of a digest from looking cancelled.
+func (j *job) shownStatus() string {
+	if j.DigestID != "" {
+		return "IN_DIGEST"
+	}
+	return outcome(&j.Job)
+}
+
+// cancellation says why the job was cancelled, or returns "".
+func (j *job) cancellation() string {
+	if j.Status != "CANCELLED" || j.DigestID != "" {
+		return ""
+	}
+	return jobtext.Cancellation(string(j.Reason), string(j.ErrorCode))
+}
+
+func (s *session) jobRow(j *job, key string) []string {
 	problem := cmp.Or(j.LastError, j.Reason)
+	if j.Status == "CANCELLED" {
+		problem = api.Text(j.cancellation())
+	}
 	if j.Status != "SENT" && j.DeliveryState != "delivered" {
 		problem = cmp.Or(j.DeliveryState, problem)
 	}
 	if problem == "" && j.Warning != "" {
 		problem = "Warning: " + j.Warning
 	}
-	return []string{j.ID, outcome(&j.Job), s.ago(j.CreatedAt.Time), j.Channel, j.Recipient, string(problem), j.IdempotencyKey}
+	return []string{j.ID, j.shownStatus(), s.ago(j.CreatedAt.Time), j.Channel, j.Recipient, string(problem), key, string(j.User)}
 }
 
 func tailCommand() command {
@@ -209,7 +253,7 @@ func (t *tail) printJob(j *job) error {
 		line += ": " + string(why)
 	}
 	at := j.endedAt().In(t.now().Location()).Format("15:04:05 ")
-	line, status := plain(line), outcome(&j.Job)
+	line, status := plain(line), j.shownStatus()
 	if t.width > 0 {
 		line = cut(line, t.width-len(at)-len(status))
 	}

@@ -98,3 +98,22 @@ func TestJobsAreSentFoundAndErasedByUser(t *testing.T) {
 	}
 	require.Contains(t, l.ok(t, "erase", "-user", "u1", "-yes", "-reason", "request"), "1 job erased")
 }
+
+func TestListAndShowGiveTheReasonTheCallersKeyAndTheUser(t *testing.T) {
+	t.Parallel()
+	const key = `"idempotencyKey":"comment-31/notice:` + jobID + `/0"`
+	off := aJob(jobID, "CANCELLED", key, `"user":"u42","reason":"unreachable","errorCode":"preference"`)
+	api := newFake(t, map[string]string{
+		"GET /notifications/" + jobID: off, "GET /notifications/" + jobID + "/attempts": `{"items":[]}`,
+		"POST /notifications/search": page(
+			aJob("d", "SENT", `"idempotencyKey":"digest:VHKF","digestSize":2,"digest":{"key":"post-7"}`),
+			aJob("i", "CANCELLED", `"idempotencyKey":"own/notice:7","reason":"digested","digestId":"d"`),
+			aJob("f", "CANCELLED", `"idempotencyKey":"fallback:x","reason":"fallback_unused","fallbackFor":"`+jobID+`"`), off),
+	})
+	listed := api.run(t, "list").out
+	for _, row := range []string{`post-7 \(digest of 2\)`, `IN_DIGEST .* own/notice:7`, `not needed +comment-31\s`, `preferences +comment-31 +u42`} {
+		require.Regexp(t, row, listed)
+	}
+	require.Contains(t, api.run(t, "list", "-o", "json").out, key)
+	require.Regexp(t, `(?s)notice +comment-31\n.*user +u42.*cancelled +Turned off`, api.run(t, "show", jobID).out)
+}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -40,7 +41,7 @@ func (s *session) show(ctx context.Context, args []string) error {
 		whole := bytes.TrimSuffix(bytes.TrimSpace(f.job.raw), []byte("}"))
 		return s.object(append(append(append(whole, `,"attempts":`...), list.Items...), '}'))
 	}
-	s.headline(colourOf(outcome(&f.job.Job)), outcome(&f.job.Job), "")
+	s.headline(colourOf(f.job.shownStatus()), f.job.shownStatus(), "")
 	s.spelling(&f)
 	s.jobFacts(f.job)
 	if len(attempts.Items) > 0 {
@@ -76,12 +77,20 @@ func (s *session) jobFacts(j *job) {
 	if j.RedriveCount > 0 {
 		attempts += fmt.Sprintf("; redriven %s, most recently at %s", count(j.RedriveCount, "time"), s.exact(j.LastRedrivenAt.Time))
 	}
+	notice, why := jobtext.CallerKey(j.IdempotencyKey), j.cancellation()
+	if notice == j.IdempotencyKey {
+		notice = ""
+	}
+	if why == string(j.Reason) {
+		why = ""
+	}
 	facts := []string{
-		"id", j.ID, "tenant", j.Tenant, "key", j.IdempotencyKey, "user", string(j.User),
+		"id", j.ID, "tenant", j.Tenant, "notice", notice, "key", j.IdempotencyKey, "user", string(j.User),
 		"recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
 		"created", s.exact(j.CreatedAt.Time), "due", due, "next attempt", next, "expires", s.exact(j.ExpiresAt.Time),
 		"finished", s.exact(j.endedAt()), "attempts", attempts, "last error", string(j.LastError), "error code", string(j.ErrorCode),
-		"warning", string(j.Warning), "reason", string(j.Reason), "provider", string(j.Provider), "provider id", string(j.ProviderID), "delivery", string(j.DeliveryState),
+		"warning", string(j.Warning), "reason", string(j.Reason), "cancelled", why,
+		"provider", string(j.Provider), "provider id", string(j.ProviderID), "delivery", string(j.DeliveryState),
 	}
 	s.facts(append(facts, j.optionFacts()...)...)
 }
