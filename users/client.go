@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
@@ -99,6 +100,7 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	}
 	if cfg.Templates != nil {
 		parts.MissingFiles.Store(new(c.missingFiles))
+		parts.Templates.Store(sample.SourceOf(cfg.Templates))
 	}
 	parts.Directory.Store(directory{c})
 	c.warnOfURL(context.Background(), "configure users")

@@ -286,6 +286,12 @@ func (c *Client) explainJob(ctx context.Context, id uuid.UUID) (Outcome, error) 
 		}, nil
 	}
 	o, err := c.explainJob(ctx, job.DigestID)
-	o.Text = "It is part of a digest. " + o.Text
-	return o, err
+	if o.Text = "It is part of a digest. " + o.Text; err != nil {
+		return o, err
+	}
+	digest, err := c.core.Store.RenderState(ctx, c.pool, job.DigestID)
+	if digest.Rendering != nil && slices.Contains(digest.Rendering.Omitted, id) {
+		o.Status, o.Code, o.Text = string(notifyq.StatusCancelled), "omitted", "Its digest was sent without it, because it was read or retracted."
+	}
+	return o, c.mapError("explain user", err)
 }

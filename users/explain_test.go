@@ -267,3 +267,23 @@ func TestExportHasEverythingAboutOneUser(t *testing.T) {
 	require.NoError(t, r.Close())
 	require.ErrorIs(t, a.Export(t.Context(), "ben", w, ticket), io.ErrClosedPipe)
 }
+
+func TestExplainFollowsAnItemIntoItsDigest(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour, UnlessRead: true})
+	a.put(person("ann", home))
+	for _, key := range []string{"retracted", "read", "sent"} {
+		a.notify(news(key, "ann"))
+	}
+	_, err := a.Mark(t.Context(), "ann", users.Read, users.Selection{Key: "read"})
+	require.NoError(t, err)
+	_, err = a.Retract(t.Context(), users.Retraction{Key: "retracted"})
+	require.NoError(t, err)
+	require.Equal(t, []string{home + " [sent]"}, a.run(2*time.Hour))
+	notices := a.profile("ann").Notices
+	require.Len(t, notices, 3)
+	require.Equal(t, "sent: EMAIL=SENT/sent INBOX=SENT/unseen", describe(notices[0]))
+	require.Equal(t, a.provider.Deliveries()[0].Key, notices[0].Outcomes[0].JobID)
+	require.Equal(t, "read: EMAIL=CANCELLED/omitted INBOX=SENT/read", describe(notices[1]))
+	require.Contains(t, notices[2].Outcomes[0].Text, "because its notice was retracted")
+}

@@ -55,7 +55,6 @@ func (a *app) deploy(changes map[string]string) {
 	set, err := templates.New(templates.Config{FS: files})
 	require.NoError(a.t, err)
 	cfg := notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler)}
-	set.Attach(&cfg)
 	a.queue, err = notifyq.NewClient(a.pool, cfg)
 	require.NoError(a.t, err)
 	a.Client, err = users.New(a.pool, a.queue, users.Config{Templates: set, URL: "https://example.com"})

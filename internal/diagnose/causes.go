@@ -465,6 +465,10 @@ func (s *jobState) redrive(do string) Advice {
 	return Advice{do, command(s.Job.ID.String(), "redrive")}
 }
 
+var cancelledBecause = map[string]string{
+	reasonRetracted: "its notice was retracted", reasonReplaced: "a newer notification replaced it", reasonGroupCancelled: "its group was cancelled",
+}
+
 func describeCancelled(s *jobState) Cause {
 	job, at := &s.Job, formatTime(s.Job.FinishedAt)
 	c := Cause{Text: "The job was cancelled at " + at + ".", Reason: job.Reason}
@@ -475,6 +479,8 @@ func describeCancelled(s *jobState) Cause {
 		c.Text = "The job was cancelled at " + at + " because " + whyUnreachable(job.ErrorCode) + " (" + job.ErrorCode + ")."
 	case job.Reason == reasonRead && job.User != "" && s.What != "cancel":
 		c.Text = "The job was cancelled at " + at + " because the user had already read the notice in their inbox."
+	case cancelledBecause[job.Reason] != "" && s.What != "cancel":
+		c.Text = "The job was cancelled at " + at + " because " + cancelledBecause[job.Reason] + "."
 	case job.Reason == reasonCategoryLimit && job.Category != "":
 		c.Text = "The job was dropped at " + at + " because the recipient had reached a limit of the " + job.Category + " category."
 	}

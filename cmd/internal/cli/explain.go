@@ -117,7 +117,8 @@ func (s *session) explainJob(ctx context.Context, f *found) error {
 	for i := range e.Causes {
 		line := s.sentence(ctx, &e.Job, &e.Causes[i])
 		if i == 0 {
-			s.headline(colourOf(outcome(&e.Job)), outcome(&e.Job), ": "+lower(line))
+			status := (&job{Job: e.Job}).shownStatus()
+			s.headline(colourOf(status), status, ": "+lower(line))
 			s.spelling(f)
 			continue
 		}
