@@ -24,7 +24,8 @@ func usersCommand() command {
 	return command{
 		name: "users", args: "list|show|export|erase [ID|ADDRESS]", summary: "list, show, export or erase stored users",
 		more: "The API key needs the scopes read and users. export also needs reveal, and erase needs operate. A key for all tenants\n" +
-			"needs the scope tenants for the users of a tenant. export writes JSON to standard output.",
+			"needs the scope tenants for the users of a tenant. export writes JSON to standard output.\n" +
+			"export and erase take only an ID. With a key for all tenants, they need -tenant for the user of a tenant.",
 		example: "notifyq users list -tenant acme",
 		prepare: func(flags *flag.FlagSet) run {
 			tenant, reason := bindTenantChoice(flags), bindReason(flags)
@@ -40,6 +41,9 @@ func usersCommand() command {
 					return s.listUsers(ctx, strings.Join(args[1:], " "), tenant, cmp.Or(*limit, 50))
 				}
 				u, err := s.oneUser(ctx, args[1:], tenant)
+				if err == nil && args[0] != "show" {
+					err = s.requireExact(ctx, u, args[1], tenant)
+				}
 				switch {
 				case err != nil:
 					return err
@@ -156,6 +160,25 @@ func (s *session) oneUser(ctx context.Context, args []string, tenant *tenantChoi
 	default:
 		return found[0], nil
 	}
+}
+
+// requireExact refuses a user whom only a search has found. An address can have a new owner, and a repeated erasure would find
+// the same ID in the next tenant.
+func (s *session) requireExact(ctx context.Context, u userKey, term string, tenant *tenantChoice) error {
+	exact := u.ID == term
+	if exact && !tenant.given && u.Tenant != "" {
+		own, err := s.profile(ctx, userKey{ID: u.ID}, 1) // in the key's tenant
+		if err != nil && !hasStatus(err, http.StatusNotFound) {
+			return err
+		}
+		exact = own.User.Tenant == u.Tenant
+	}
+	if exact {
+		return nil
+	}
+	return &hinted{&failure{exitNotFound, "NOT FOUND: export and erase need the user's ID and tenant"}, []string{
+		"A search for " + term + " finds user " + u.String() + ". If that is the right person, pass " + u.arguments(),
+	}}
 }
 
 const needsTenantsScope = "A key for all tenants finds the users of a tenant only with the scope tenants"

@@ -89,10 +89,25 @@ func TestUsersAreListedExportedAndErased(t *testing.T) {
 	t.Parallel()
 	l, _, _ := newLiveUsers(t)
 	require.Regexp(t, `u42\s+acme\s+Ann\s+ann@example.com`, l.ok(t, "users", "list"))
-	require.Contains(t, l.ok(t, "users", "export", "ann@example.com", "-reason", "r"), `"payload":{"text":"hi"}`)
+	require.Contains(t, l.ok(t, "users", "export", "u42", "-tenant", "acme", "-reason", "r"), `"payload":{"text":"hi"}`)
 	require.Regexp(t, `export_user\s+acme\s+u42`, l.ok(t, "audit"))
 	require.Contains(t, l.ok(t, "erase", "ann@example.com", "-reason", "r", "-yes"), `"u42" in tenant "acme"`)
-	require.Equal(t, exitUsage, l.run(t, "users", "erase", "u42", "-reason", "r").code)
-	require.Contains(t, l.ok(t, "users", "erase", "u42", "-reason", "r", "-yes"), "Erased user u42 in tenant acme")
+	require.Equal(t, exitUsage, l.run(t, "users", "erase", "u42", "-tenant", "acme", "-reason", "r").code)
+	require.Contains(t, l.ok(t, "users", "erase", "u42", "-tenant", "acme", "-reason", "r", "-yes"), "Erased user u42 in tenant acme")
 	require.Equal(t, exitNotFound, l.run(t, "users", "erase", "u42", "-reason", "r", "-yes").code)
+}
+
+func TestExportAndEraseNeverGuessTheUser(t *testing.T) {
+	t.Parallel()
+	l, people, _ := newLiveUsers(t)
+	notifyUser(t, people, "a", "ben", "recycled@example.com")
+	notifyUser(t, people, "b", "ben", "ben@example.com")
+	for _, action := range []string{"export", "erase"} {
+		for term, hint := range map[string]string{"recycled@example.com": "ben -tenant ''", "u42": "u42 -tenant acme"} {
+			got := l.run(t, "users", action, term, "-reason", "r", "-yes")
+			require.Equal(t, exitNotFound, got.code, term)
+			require.Contains(t, got.err, hint)
+		}
+		l.ok(t, "users", action, "ben", "-reason", "r", "-yes")
+	}
 }
