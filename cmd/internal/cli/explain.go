@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -40,12 +41,19 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 	}
 	users, err := s.usersOf(ctx, &f)
 	if len(users) > 1 && (f.job == nil || users[0].ID == f.given && f.job.IdempotencyKey != f.given) {
-		return severalUsers(f.given, users)
+		several := severalUsers(f.given, users)
+		if noJob != nil {
+			several.error = &failure{exitNotFound, several.error.Error()}
+		}
+		return several
 	}
 	if len(users) == 1 && err == nil {
 		var p person.Profile
 		if p, err = s.profile(ctx, users[0], explainedNotices); err == nil && f.isAbout(&p) {
-			return s.explainUser(ctx, &f, &p)
+			if noJob != nil { // scripts rely on the exit code
+				noJob = &failure{exitNotFound, "a user matches " + f.given + ", but no job does"}
+			}
+			return cmp.Or(s.explainUser(ctx, &f, &p), noJob)
 		}
 	}
 	switch {

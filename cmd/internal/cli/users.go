@@ -135,7 +135,7 @@ func (s *session) matchUsers(ctx context.Context, term string, tenant *tenantCho
 	return byID[byID[true] != nil], err
 }
 
-func severalUsers(term string, all []userKey) error {
+func severalUsers(term string, all []userKey) *hinted {
 	h := &hinted{error: usageError("several users match %s. Select one of them:", term)}
 	for _, u := range all {
 		h.hints = append(h.hints, u.arguments())

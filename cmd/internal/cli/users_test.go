@@ -59,8 +59,11 @@ func TestExplainAnswersForAUser(t *testing.T) {
 	require.Regexp(t, "^PENDING", l.ok(t, "explain", "older"))
 	for _, id := range []string{"u7", "a/b c"} {
 		notifyUser(t, people, "any", id, "")
-		require.Contains(t, l.ok(t, "explain", id), "the user had no email address.")
+		require.Contains(t, l.run(t, "explain", id).out, "the user had no email address.")
+		require.Equal(t, exitNotFound, l.run(t, "explain", id, "-o", "json").code, "as in 0.4.0")
 	}
+	notifyUser(t, people.ForTenant("acme"), "any", "u7", "")
+	require.Equal(t, exitNotFound, l.run(t, "explain", "u7").code)
 
 	want, err := people.ForTenant("acme").Explain(t.Context(), "u42", users.ExplainParams{})
 	require.NoError(t, err)
