@@ -21,6 +21,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
@@ -121,8 +122,14 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 	if err != nil || len(found) == 0 {
 		return err
 	}
+	var hidden string
 	for i, u := range found {
-		name := strconv.Quote(mask.Key(u.ID, ""))
+		id := core.MaskUser(ctx, u.Tenant, u.ID)
+		if id == "" {
+			hidden = " Only a caller who may list those users sees their IDs."
+			continue
+		}
+		name := strconv.Quote(mask.Key(id, ""))
 		if i == most {
 			name = "and more"
 		} else if u.Tenant != "" {
@@ -131,10 +138,10 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 		names = append(names, name)
 	}
 	text := "This erases only the address. Its users keep their names, other contacts, preferences and inboxes"
-	if ctx.Value(warningsKey{}) != nil { // the log gets no IDs
+	if names != nil && ctx.Value(warningsKey{}) != nil { // the log gets no IDs
 		text += ": " + strings.Join(names, ", ")
 	}
-	c.reportWarnings(ctx, "erase", text+". "+howToEraseUsers)
+	c.reportWarnings(ctx, "erase", text+"."+hidden+" "+howToEraseUsers)
 	return nil
 }
 

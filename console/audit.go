@@ -113,6 +113,10 @@ func (s *site) audit(req *request) error {
 	} else if err != nil {
 		return err
 	}
+	for i := range page.Entries {
+		e := &page.Entries[i]
+		e.User = req.visibleUser(e.Tenant, e.User)
+	}
 	req.render(page.status(), "audit", "Audit log", page)
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/person"
 )
 
@@ -96,7 +98,8 @@ func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page er
 		return err
 	}
 	p.DryRun = !page.Done
-	erased, err := client.Erase(req.ctx(), p)
+	ctx := core.WithUserMask(req.ctx(), func(tenant, id string) string { return mask.Key(req.visibleUser(tenant, id), p.Recipient) })
+	erased, err := client.Erase(ctx, p)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule
 		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)

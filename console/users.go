@@ -42,6 +42,14 @@ func (req *request) usersTenant() *string {
 	return req.viewer.Tenant
 }
 
+// visibleUser returns the ID of a stored user, or "" if the viewer may not see that user.
+func (req *request) visibleUser(tenant, id string) string {
+	if own := req.usersTenant(); req.viewer.MayViewUsers && (own == nil || *own == tenant) {
+		return id
+	}
+	return ""
+}
+
 // findUsers searches the users that the viewer may see. A tenant narrows the search.
 func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
 	d, own := req.directory(), req.usersTenant()

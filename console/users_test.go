@@ -148,3 +148,13 @@ func BenchmarkUserPageAmongAMillion(b *testing.B) {
 		})
 	}
 }
+
+func TestWarningsAndTheAuditLogNameOnlyVisibleUsers(t *testing.T) {
+	t.Parallel()
+	b, path, viewer := openWithUsers(t)
+	b.post(path+"/reveal", url.Values{"reason": {"r"}})
+	viewer.Store(&console.Viewer{Actor: "a", MayOperate: true})
+	_, page := b.post("erase", url.Values{"Recipient": {"wlee@example.com"}})
+	require.Contains(t, page, "This erases only the address.")
+	require.NotRegexp(t, `\bu42\b`, page+b.get("audit"))
+}

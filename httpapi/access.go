@@ -51,6 +51,7 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
 	c.client, c.actor, c.allTenants, c.actsForTenants = a.cfg.Client, id.Actor, id.AllTenants, id.allows(ScopeTenants)
+	c.listsUsers = id.allows(ScopeRead) && id.allows(ScopeUsers)
 	if !id.AllTenants {
 		c.client, c.tenant = c.client.ForTenant(id.Tenant), id.Tenant
 	}
@@ -58,6 +59,14 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 		c.client = c.client.ForTenant(named)
 	}
 	return nil
+}
+
+// visibleUser returns the ID of a stored user, or "" if the caller could not list that user.
+func (c *call) visibleUser(tenant, id string) string {
+	if c.listsUsers && (c.actsForTenants || tenant == c.tenant) {
+		return id
+	}
+	return ""
 }
 
 // authenticationProblem maps an error from Config.Authenticate to a response. Only notifyq-api's own hook can return

@@ -68,6 +68,8 @@ type call struct {
 	allTenants bool
 	// actsForTenants means that the caller has ScopeTenants.
 	actsForTenants bool
+	// listsUsers means that the caller has ScopeRead and ScopeUsers.
+	listsUsers bool
 	// tenant is the one that the caller is restricted to.
 	tenant string
 	// checkItems means that the body is a well-formed batch, but not strict JSON.

@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -394,7 +395,7 @@ func (a *apiHandler) eraseEndpoint() endpoint {
 				return reply{}, err
 			}
 			params.Operation.Actor = c.actor
-			done, err := c.client.Erase(ctx, params)
+			done, err := c.client.Erase(core.WithUserMask(ctx, c.visibleUser), params)
 			return reply{body: api.Erased{Erased: done.Erased, Cancelled: done.Cancelled, InFlight: done.InFlight}}, err
 		},
 	}
@@ -460,7 +461,7 @@ func listAuditLog(ctx context.Context, c *call) (reply, error) {
 			At: api.At(e.At), Action: e.Action, Actor: api.Text(e.Actor), Reason: api.Text(e.Reason), Tenant: api.Text(e.Tenant),
 			AllTenants: e.AllTenants, Affected: e.Affected, JobID: api.OptionalID(e.JobID), EventID: api.OptionalID(e.EventID), Channel: api.Text(e.Channel),
 			Group: api.Text(e.Group), Category: api.Text(e.Category), Endpoint: api.Text(e.Endpoint), KeyName: api.Text(e.KeyName),
-			User: api.Text(e.User),
+			User: api.Text(c.visibleUser(e.Tenant, e.User)),
 		}
 	}
 	return reply{body: body}, err

@@ -40,3 +40,18 @@ func TestProfilesNeedEveryScopeAndStayInTheirTenant(t *testing.T) {
 	require.NotContains(t, s.ok("*:users+read+tenants", "GET /users?tenant=rival", ""), ann)
 	require.NotRegexp(t, ann+"|ann@", s.logs.String())
 }
+
+func TestWarningsAndTheAuditLogNameOnlyVisibleUsers(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	s.ok("acme:users+read+reveal", "POST /users/"+ann+"/export", `{"reason":"r"}`)
+	for key, visible := range map[string]bool{
+		"acme:read+operate": false, "*:read+operate+tenants": false, "*:read+operate+users": false,
+		"acme:read+operate+users": true, "*:read+operate+users+tenants": true,
+	} {
+		erased := s.ok(key, "POST /recipients/erase", `{"recipient":"ann@example.com","dryRun":true}`)
+		require.Contains(t, erased, "This erases only the address.")
+		require.Equal(t, visible, strings.Contains(erased, ann), key)
+		require.Equal(t, visible, strings.Contains(s.ok(key, "GET /audit-log", ""), ann), key)
+	}
+}

@@ -67,6 +67,21 @@ func ActorOf(ctx context.Context) string {
 	return actor
 }
 
+type userMaskKey struct{}
+
+// WithUserMask limits the users that warnings name. mask returns the ID to show, or "" if the caller may not see the user.
+func WithUserMask(ctx context.Context, mask func(tenant, id string) string) context.Context {
+	return context.WithValue(ctx, userMaskKey{}, mask)
+}
+
+// MaskUser applies the function of [WithUserMask], if there is one.
+func MaskUser(ctx context.Context, tenant, id string) string {
+	if mask, ok := ctx.Value(userMaskKey{}).(func(tenant, id string) string); ok {
+		return mask(tenant, id)
+	}
+	return id
+}
+
 // Attachment records that an Attach method has wrapped the hooks of a configuration C. It is embedded in notifyq.ClientConfig and
 // notifyq.WorkerConfig under an unexported name, and adds no exported field or method to them.
 type Attachment[C any] struct{ record Record[C] }

@@ -200,7 +200,7 @@ type AuditEntry struct {
 	Category   Text     `json:"category"`
 	Endpoint   Text     `json:"endpoint" doc:"The name of a webhook endpoint"`
 	KeyName    Text     `json:"keyName" doc:"The name of an API key"`
-	User       Text     `json:"user" doc:"The user whose data was revealed or exported; null once they are erased"`
+	User       Text     `json:"user" doc:"The user whose data was revealed or exported; null once they are erased, or if the caller may not list them"`
 }
 
 // AuditLog is one page of the audit log.
