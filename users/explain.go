@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -71,12 +72,12 @@ func (s skip) outcome(channel notifyq.Channel) Outcome {
 //
 // It returns [notifyq.ErrNotFound] for an unknown user. A client from [Client.In] or [Client.InSQL] cannot call it.
 func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profile Profile, err error) {
-	before := []uuid.UUID{uuid.Max}
+	at := make([]uuid.UUID, 2) // see readPage
 	if p.Cursor != "" {
-		before = decodeIDs(p.Cursor, 1, 1)
+		at = decodeIDs(p.Cursor, 2, 2)
 	}
 	switch p.Limit = cmp.Or(p.Limit, 10); {
-	case before == nil:
+	case at == nil:
 		return profile, invalid("Cursor", "must come from a previous page")
 	case p.Limit < 1 || p.Limit > 50:
 		return profile, invalid("Limit", "must be between 1 and 50")
@@ -91,11 +92,19 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profi
 		if err := c.readConsent(ctx, q, &profile); err != nil {
 			return err
 		}
-		rows, err = c.readHistory(ctx, q, &profile.User, before[0], p.Limit+1)
+		if p.Cursor == "" {
+			later, err := c.ids(ctx, q, upcomingNoticeSQL, *person.Ref(&profile.User), noticeID(time.Now()), p.Limit/3)
+			if err != nil {
+				return err
+			}
+			start := append(later, uuid.Max)[0]
+			at = []uuid.UUID{start, start}
+		}
+		rows, err = c.readPage(ctx, q, &profile.User, at[0], at[1], p.Limit+1)
 		return err
 	})
 	if len(rows) > p.Limit {
-		rows, profile.NextCursor = rows[:p.Limit], encodeIDs(rows[p.Limit-1].id)
+		rows, profile.NextCursor = rows[:p.Limit], encodeIDs(rows[p.Limit-1].id, at[1])
 	}
 	profile.Notices = make([]NoticeRecord, len(rows))
 	for i := 0; i < len(rows) && err == nil; i++ {
@@ -208,6 +217,24 @@ union all
   order by j.user_id desc, j.id desc limit $3)
 order by 1 desc limit $3`
 )
+
+const upcomingNoticeSQL = `
+select n.id from @user_notices n
+ where n.ref = $1::uuid and n.id > $2::uuid and octet_length(n.fingerprint) > 0 and n.created_at > statement_timestamp()
+ order by n.id offset $3 limit 1`
+
+// readPage lists the IDs below start, and then the others. A scheduled item's ID has its due time, so many of them would
+// otherwise hide what has already happened.
+func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, before, start uuid.UUID, limit int) (rows []*history, err error) {
+	if slices.Compare(before[:], start[:]) <= 0 {
+		if rows, err = c.readHistory(ctx, q, u, before, limit); err != nil || len(rows) == limit || start == uuid.Max {
+			return rows, err
+		}
+		before = uuid.Max
+	}
+	later, err := c.readHistory(ctx, q, u, before, limit-len(rows))
+	return append(rows, slices.DeleteFunc(later, func(h *history) bool { return slices.Compare(h.id[:], start[:]) < 0 })...), err
+}
 
 func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummary, before uuid.UUID, limit int) (all []*history, err error) {
 	if err := c.showDue(ctx, q, *person.Ref(u)); err != nil {

@@ -287,3 +287,25 @@ func TestExplainFollowsAnItemIntoItsDigest(t *testing.T) {
 	require.Equal(t, "read: EMAIL=CANCELLED/omitted INBOX=SENT/read", describe(notices[1]))
 	require.Contains(t, notices[2].Outcomes[0].Text, "because its notice was retracted")
 }
+
+func TestScheduledItemsDoNotHideWhatHappened(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: users.Inbox})
+	a.put(person("ann"))
+	a.notify(news("today", "ann"))
+	for i := 1; i <= 6; i++ {
+		n := news(fmt.Sprint("in", i), "ann")
+		n.SendAt = time.Now().AddDate(0, 0, i)
+		a.notify(n)
+	}
+	var keys []string
+	for p, more := (users.ExplainParams{Limit: 3}), true; more; more = p.Cursor != "" {
+		page, err := a.Explain(t.Context(), "ann", p)
+		require.NoError(t, err)
+		for _, n := range page.Notices {
+			keys = append(keys, n.Key)
+		}
+		p.Cursor = page.NextCursor
+	}
+	require.Equal(t, []string{"in1", "today", "in6", "in5", "in4", "in3", "in2"}, keys)
+}

@@ -75,7 +75,7 @@ type Profile struct {
 	User        UserSummary    `json:"user"`
 	Preferences []Choice       `json:"preferences" nullable:"false" doc:"One for each channel of each category"`
 	Blocks      []Block        `json:"blocks" nullable:"false"`
-	Notices     []NoticeRecord `json:"notices" nullable:"false" doc:"Newest first"`
+	Notices     []NoticeRecord `json:"notices" nullable:"false" doc:"Newest first. Scheduled inbox items that exceed a third of the first page come last"`
 	NextCursor  string         `json:"nextCursor,omitempty" doc:"Selects older notices. Absent on the last page"`
 }
 
