@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -90,15 +91,23 @@ func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err e
 
 // isAbout reports whether a user's notices answer the question better than the latest matching job.
 func (f *found) isAbout(p *person.Profile) bool {
-	j := f.job
+	j, horizon := f.job, time.Now().Add(time.Minute) // a scheduled item has its due time, and clocks differ
+	newer := func(n person.NoticeRecord) bool { return n.At.After(j.CreatedAt.Time) && n.At.Before(horizon) }
 	return j == nil || j.IdempotencyKey != f.given && len(p.Notices) > 0 &&
-		(string(j.User) == p.User.ID && j.Tenant == p.User.Tenant || p.Notices[0].At.After(j.CreatedAt.Time))
+		(string(j.User) == p.User.ID && j.Tenant == p.User.Tenant || slices.ContainsFunc(p.Notices, newer))
 }
 
 // explainUser keeps the latest job's members in its JSON, because scripts read them.
 func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) (err error) {
 	if !s.json {
 		s.printProfile(p)
+		if f.job != nil {
+			jobs := append([]job{*f.job}, f.others...)
+			if i := slices.IndexFunc(jobs, func(j job) bool { return string(j.User) != p.User.ID || j.Tenant != p.User.Tenant }); i >= 0 {
+				s.println("")
+				s.println("Jobs without this user also match. The latest is " + jobs[i].shownStatus() + ": notifyq explain " + jobs[i].ID)
+			}
+		}
 		return nil
 	}
 	raw := json.RawMessage(`{}`)

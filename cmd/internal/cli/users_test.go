@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -113,4 +114,21 @@ func TestExportAndEraseNeverGuessTheUser(t *testing.T) {
 		}
 		l.ok(t, "users", action, "ben", "-reason", "r", "-yes")
 	}
+}
+
+func TestExplainDoesNotHideAJobWithoutAUser(t *testing.T) {
+	t.Parallel()
+	l, people, _ := newLiveUsers(t)
+	notifyUser(t, people, "before", "ben", "ben@example.com")
+	require.NoError(t, people.SetCategory(t.Context(), "due", users.Category{Via: []users.Via{{Channel: users.Inbox}}}))
+	_, err := people.Notify(t.Context(), users.Notice{
+		Key: "reminder", Category: "due", To: []string{"ben"}, SendAt: time.Now().Add(time.Hour),
+		Extra: map[notifyq.Channel]json.RawMessage{users.Inbox: []byte(`{"title":"hi"}`)},
+	})
+	require.NoError(t, err)
+	reset, err := l.client.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: "reset", Channel: "EMAIL", Recipient: "ben@example.com", Payload: []byte(`{}`)})
+	require.NoError(t, err)
+	require.Regexp(t, "^PENDING", l.ok(t, "explain", "ben@example.com"))
+	notifyUser(t, people, "after", "ben", "ben@example.com")
+	require.Contains(t, l.ok(t, "explain", "ben@example.com"), reset.ID.String())
 }
