@@ -246,7 +246,8 @@ func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummar
 	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.jobs}
 	err = c.query(ctx, q, historySQL, []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
 		h := row
-		h.Key, h.At, h.RetractedAt, all = strings.TrimSuffix(h.Key, unreachedSuffix), at.Time.UTC(), retracted.Time.UTC(), append(all, &h)
+		h.Key, _, _ = strings.Cut(h.Key, unreachedMark)
+		h.At, h.RetractedAt, all = at.Time.UTC(), retracted.Time.UTC(), append(all, &h)
 		return json.Unmarshal([]byte(channels), &h.channels)
 	})
 	return all, err

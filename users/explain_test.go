@@ -309,3 +309,15 @@ func TestScheduledItemsDoNotHideWhatHappened(t *testing.T) {
 	}
 	require.Equal(t, []string{"in1", "today", "in6", "in5", "in4", "in3", "in2"}, keys)
 }
+
+func TestARepeatRecordsItsOwnReason(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, OptIn: true})
+	a.put(person("ann"))
+	a.notify(news("a", "ann"))
+	a.prefer("ann", email, true)
+	a.notify(news("a", "ann"))
+	a.notify(news("a", "ann"))
+	require.Equal(t, "a: EMAIL=SKIPPED/no_contact", a.outcomes("ann"))
+	require.Len(t, a.profile("ann").Notices, 2)
+}

@@ -117,7 +117,8 @@ func (e *export) writeUser(ctx context.Context) error {
 
 // An item's data is stored as a string.
 const exportNoticesSQL = `
-select n.id, json_build_object('idempotencyKey', rtrim(n.key, chr(10)), 'category', n.category, 'group', nullif(n.group_name, ''), 'at', n.created_at,
+select n.id, json_build_object('idempotencyKey', split_part(n.key, chr(10), 1), 'category', n.category,
+           'group', nullif(n.group_name, ''), 'at', n.created_at,
            'retractedAt', n.retracted_at, 'skipped', (select json_object_agg(c.key, c.value) from jsonb_each_text(n.channels) c where c.value <> ''),
            'item', (select json_build_object('title', i -> 'title', 'body', i -> 'body', 'url', i -> 'url', 'data', (i ->> 'data')::json,
                                'state', ` + itemStateSQL + `)

@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"time"
@@ -63,9 +65,10 @@ type addressee struct {
 	refused  []notifyq.Channel // of the contacts that a validator refused
 }
 
-// unreachedSuffix ends the key of a record whose user got nothing. No release takes that for a replay, so a repeat tries the user
+// unreachedMark follows the key of a record whose user got nothing. No release takes that for a replay, so a repeat tries the user
 // again. Unlike a table of its own, the row is also erased and purged by earlier releases.
-const unreachedSuffix = "\n"
+// A checksum comes after it, so that a repeat that is skipped for other reasons gets its own record.
+const unreachedMark = "\n"
 
 func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 
@@ -294,11 +297,11 @@ func (f *fanOut) record(ctx context.Context) error {
 		if a.createdAt.After(f.now) {
 			shown, scheduled = "", shown
 		}
-		key, group, hash := f.n.Key+unreachedSuffix, "", ""
+		channels, _ := json.Marshal(a.channels) // strings cannot fail
+		key, group, hash := fmt.Sprintf("%s%s%08x", f.n.Key, unreachedMark, crc32.ChecksumIEEE(channels)), "", ""
 		if !a.getsNothing() {
 			key, group, hash, lost[a.ref.String()] = f.n.Key, f.n.Group, hex.EncodeToString(a.hash), a
 		}
-		channels, _ := json.Marshal(a.channels) // strings cannot fail
 		rows.add(key, group, a.ref.String(), a.notice.String(), a.createdAt.UTC().Format(time.RFC3339Nano), a.dueAt.UTC().Format(time.RFC3339Nano),
 			shown, scheduled, hash, string(channels))
 	}
