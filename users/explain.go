@@ -189,6 +189,7 @@ type history struct {
 	channels map[notifyq.Channel]skip
 	item     string // a key of itemOutcomes, or empty
 	jobs     []string
+	obsolete pgtype.Timestamptz // when it was read or retracted
 }
 
 const (
@@ -200,16 +201,16 @@ const (
 	historySQL = `
 with notices as materialized (
     select n.id, n.key, n.category, n.created_at, n.retracted_at, n.channels, ` + itemStateSQL + ` as item,
-           n.key || $6::text || n.id as prefix` + recentNoticesSQL + `
+           least(n.read_at, n.retracted_at) as obsolete, n.key || $6::text || n.id as prefix` + recentNoticesSQL + `
 )
-select n.id, n.key, n.category, n.created_at, n.retracted_at, coalesce(n.channels::text, '{}'), n.item,
+select n.id, n.key, n.category, n.created_at, n.retracted_at, coalesce(n.channels::text, '{}'), n.item, n.obsolete,
        array(select unnest(array_remove(array[j.id, j.fallback_id], null))::text
                from (select j.id, j.fallback_id from @notifications j
                       where j.idempotency_key > n.prefix and j.idempotency_key < n.prefix || '~' and j.tenant = $4
                       order by j.idempotency_key offset 0) j)
   from notices n
 union all
-(select j.id, j.idempotency_key, coalesce(j.category, ''), j.created_at, null, '{}', '', array_remove(array[j.id, j.fallback_id], null)::text[]
+(select j.id, j.idempotency_key, coalesce(j.category, ''), j.created_at, null, '{}', '', null, array_remove(array[j.id, j.fallback_id], null)::text[]
    from @notifications j
   where j.user_id = any(array[$5::text]) and j.tenant = $4 and j.id < $2::uuid
     and j.id > coalesce((select n.id from notices n order by n.id desc offset $3 - 1), '00000000-0000-0000-0000-000000000000')
@@ -243,7 +244,7 @@ func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummar
 	var row history
 	var at, retracted pgtype.Timestamptz
 	var channels string
-	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.jobs}
+	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.obsolete, &row.jobs}
 	err = c.query(ctx, q, historySQL, []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
 		h := row
 		h.Key, _, _ = strings.Cut(h.Key, unreachedMark)
@@ -269,7 +270,7 @@ var itemOutcomes = map[string]struct {
 func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, error) {
 	h.Outcomes = []Outcome{}
 	for _, id := range h.jobs {
-		if o, err := c.explainJob(ctx, uuid.MustParse(id)); err == nil {
+		if o, err := c.explainJob(ctx, h, uuid.MustParse(id)); err == nil {
 			h.Outcomes = append(h.Outcomes, o)
 		} else if !errors.Is(err, notifyq.ErrNotFound) {
 			return NoticeRecord{}, err
@@ -296,7 +297,7 @@ func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, e
 }
 
 // explainJob returns a job's main cause. A delivery report outranks the provider's acceptance, and a digest stands for its items.
-func (c *Client) explainJob(ctx context.Context, id uuid.UUID) (Outcome, error) {
+func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outcome, error) {
 	why, err := c.queue.Explain(ctx, id)
 	if err != nil {
 		return Outcome{}, err
@@ -313,13 +314,20 @@ func (c *Client) explainJob(ctx context.Context, id uuid.UUID) (Outcome, error) 
 			Fallback: job.FallbackFor != uuid.Nil,
 		}, nil
 	}
-	o, err := c.explainJob(ctx, job.DigestID)
+	o, err := c.explainJob(ctx, h, job.DigestID)
 	if o.Text = "It is part of a digest. " + o.Text; err != nil {
 		return o, err
 	}
 	digest, err := c.core.Store.RenderState(ctx, c.pool, job.DigestID)
 	if digest.Rendering != nil && slices.Contains(digest.Rendering.Omitted, id) {
 		o.Status, o.Code, o.Text = string(notifyq.StatusCancelled), "omitted", "Its digest was sent without it, because it was read or retracted."
+	}
+	if digest.Sent && digest.Rendering == nil && h.obsolete.Valid { // 0.4.0 sent it, or its address was erased
+		sent, err := c.queue.Get(ctx, job.DigestID)
+		if h.obsolete.Time.Before(sent.SentAt) && !person.Undelivered(&o) {
+			o.Status, o.Code, o.Text = "UNKNOWN", "maybe_omitted", "Its digest was sent, but may have omitted it, because it was already read or retracted."
+		}
+		return o, err
 	}
 	return o, c.mapError("explain user", err)
 }

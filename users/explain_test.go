@@ -286,6 +286,12 @@ func TestExplainFollowsAnItemIntoItsDigest(t *testing.T) {
 	require.Equal(t, a.provider.Deliveries()[0].Key, notices[0].Outcomes[0].JobID)
 	require.Equal(t, "read: EMAIL=CANCELLED/omitted INBOX=SENT/read", describe(notices[1]))
 	require.Contains(t, notices[2].Outcomes[0].Text, "because its notice was retracted")
+
+	_, err = a.Mark(t.Context(), "ann", users.Read, users.Selection{Key: "sent"})
+	require.NoError(t, err)
+	a.exec("update @notification_outcomes set rendering = null") // as 0.4.0 and an erasure leave it
+	require.Equal(t, "sent: EMAIL=SENT/sent INBOX=SENT/read", a.outcomes("ann"))
+	require.Equal(t, "read: EMAIL=UNKNOWN/maybe_omitted INBOX=SENT/read", describe(a.profile("ann").Notices[1]))
 }
 
 func TestScheduledItemsDoNotHideWhatHappened(t *testing.T) {

@@ -133,7 +133,7 @@ type NoticeRecord struct {
 type Outcome struct {
 	_         struct{}        `additionalProperties:"true"`
 	Channel   notifyq.Channel `json:"channel"`
-	Status    string          `json:"status" doc:"A job's status, SKIPPED, or UNKNOWN if the job is no longer stored"`
+	Status    string          `json:"status" doc:"A job's status, SKIPPED, or UNKNOWN if the outcome is not stored"`
 	Code      string          `json:"code" doc:"A job's main cause, an inbox item's state, or why the channel was skipped. Future versions may add codes"`
 	Text      string          `json:"text" doc:"Human-readable description"`
 	JobID     uuid.UUID       `json:"jobId,omitzero" required:"false" format:"uuid" doc:"For an item that has joined a digest, the digest"`
