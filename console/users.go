@@ -91,6 +91,16 @@ func (u userRow) Key(key string) string {
 	return mask.Key(key, u.Name+" <>")
 }
 
+// NoticeKey also masks the jobs' recipients, which can be devices or past addresses.
+func (u userRow) NoticeKey(n person.NoticeRecord) string {
+	for _, o := range n.Outcomes {
+		if o.Recipient != "" && !u.Revealed {
+			n.Key = mask.Key(n.Key, o.Recipient)
+		}
+	}
+	return u.Key(n.Key)
+}
+
 func (u userRow) Address(address string) string {
 	if u.Revealed {
 		return address

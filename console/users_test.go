@@ -158,3 +158,15 @@ func TestWarningsAndTheAuditLogNameOnlyVisibleUsers(t *testing.T) {
 	require.Contains(t, page, "This erases only the address.")
 	require.NotRegexp(t, `\bu42\b`, page+b.get("audit"))
 }
+
+func TestAUsersPageMasksPastAndErasedAddresses(t *testing.T) {
+	t.Parallel()
+	b, path, _ := openWithUsers(t)
+	people, err := users.New(b.db.Pool, b.client, users.Config{})
+	require.NoError(t, err)
+	require.NoError(t, people.ForTenant("acme").Put(t.Context(), users.User{ID: "u42"}))
+	require.NotContains(t, b.get(path), "wlee")
+	b.post("erase", url.Values{"Recipient": {"wlee@example.com"}, "confirmed": {"yes"}})
+	_, page := b.post(path+"/reveal", url.Values{"reason": {"r"}})
+	require.Contains(t, page, "welcome-Wanda-•••")
+}

@@ -13,6 +13,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/jobtext"
+	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
@@ -303,6 +305,9 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 		return Outcome{}, err
 	}
 	job, cause := &why.Job, why.Causes[0]
+	if key := jobtext.CallerKey(job.IdempotencyKey); !job.ErasedAt.IsZero() && key != job.IdempotencyKey && strings.Contains(key, mask.Dots) {
+		h.Key = key // the erased address must stay masked
+	}
 	for _, other := range why.Causes {
 		if job.Status == notifyq.StatusSent && string(other.Code) == string(job.DeliveryState) {
 			cause = other
