@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -60,7 +61,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err err
 	}
 	sql, args := tenantUsersSQL, []any{tenant, after, p.Limit + 1}
 	if p.Search != "" {
-		sql, args = searchUsersSQL, append(args, p.AllTenants, p.Search, c.core.Canonicals(p.Search))
+		sql, args = searchUsersSQL, append(args, p.AllTenants, p.Search, c.searchForms(p.Search))
 	} else if p.AllTenants {
 		sql = allUsersSQL
 	}
@@ -76,6 +77,15 @@ func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err err
 		page.Items, page.NextCursor = page.Items[:p.Limit], base64.RawURLEncoding.EncodeToString([]byte(last.Tenant+"\n"+last.ID))
 	}
 	return page, nil
+}
+
+// searchForms returns the canonical addresses that a term finds. Without a converter, a phone number is stored as it was given.
+func (c *Client) searchForms(term string) []string {
+	forms, number := c.core.Canonicals(term), address.Number(term)
+	if address.IsNational(term) && c.core.Canonical("SMS", term) == address.Canonical("SMS", term) {
+		return append(forms, address.Internationals(number)...)
+	}
+	return append(forms, address.Nationals("SMS", number)...)
 }
 
 // checkList applies the defaults, and returns the position after which the page starts.

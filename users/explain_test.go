@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -225,6 +226,7 @@ func TestExportHasEverythingAboutOneUser(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, everyChannel...)
 	a.put(person("ann", "old@example.com"), person("ben", home))
+	a.mailTo("", "OLD@example.com", `{"text":"by-address"}`)
 	a.put(person("ann", home))
 	require.NoError(t, a.AddDevice(t.Context(), "ann", users.Device{Channel: "PUSH.web", Subscription: subscription}))
 	a.prefer("ann", push, false)
@@ -233,7 +235,6 @@ func TestExportHasEverythingAboutOneUser(t *testing.T) {
 	for _, n := range []users.Notice{news("for-ann", "ann"), news("for-ben", "ben"), code} {
 		a.notify(n)
 	}
-	a.mailTo("", "OLD@example.com", `{"text":"by-address"}`)
 	a.mailTo("", home, `{"text":"for-anybody"}`)
 	a.tenant("acme").mailTo("", "old@example.com", `{"text":"other-tenant"}`)
 	a.run(0)
@@ -326,4 +327,28 @@ func TestARepeatRecordsItsOwnReason(t *testing.T) {
 	a.notify(news("a", "ann"))
 	require.Equal(t, "a: EMAIL=SKIPPED/no_contact", a.outcomes("ann"))
 	require.Len(t, a.profile("ann").Notices, 2)
+}
+
+func TestExportMatchesAddressesByOwnerAndChannel(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	a.put(person("ann", home, "+447400123456"))
+	a.put(person("ann", "+447400123456"), users.User{ID: "ben", Addresses: map[notifyq.Channel]string{sms: "07400999888", push: "14155550100"}})
+	a.unsubscribe(home, "news")
+	for key, to := range map[string][2]string{
+		"for-ann": {"SMS", "07400 123456"}, "for-ben": {"SMS", "+447400999888"}, "stranger1": {"EMAIL", home}, "stranger2": {"SMS", "+14155550100"},
+	} {
+		_, err := a.queue.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: key, Channel: notifyq.Channel(to[0]), Recipient: to[1], Payload: []byte(`{}`)})
+		require.NoError(t, err)
+	}
+	for id, number := range map[string]string{"ann": "07400 123456", "ben": "+44 7400 999888"} {
+		var file bytes.Buffer
+		require.NoError(t, a.Export(t.Context(), id, &file, ticket))
+		assert.Contains(t, file.String(), "for-"+id)
+		assert.NotContains(t, file.String(), "stranger")
+		assert.Contains(t, file.String(), `"blocks":[]`)
+		found, err := a.List(t.Context(), users.ListParams{Search: number})
+		require.NoError(t, err)
+		assert.Len(t, found.Items, 1)
+	}
 }

@@ -9,10 +9,12 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
@@ -20,8 +22,8 @@ import (
 
 // Export writes everything that is stored about a user as one JSON object, for example for a request under the GDPR. It has the
 // current and past contacts, preferences, blocks, notices, inbox items, and jobs with their payloads, attempts and reports.
-// Jobs that name only one of the user's addresses are included, unless another user has or had that address. Sensitive
-// payloads and the user's secret are not.
+// Jobs that name only one of the user's addresses are included, unless another user has or had that address, or the job is
+// newer than its removal. Sensitive payloads and the user's secret are never included.
 //
 // It first records op in the audit log, and requires its Reason. It returns [notifyq.ErrNotFound] for an unknown user. After any
 // error, what it has written is not valid JSON. A client from [Client.In] or [Client.InSQL] cannot call it.
@@ -63,7 +65,7 @@ type export struct {
 	c         *Client
 	out       *bufio.Writer // which keeps its first error
 	separator string
-	addresses []string // that no other user has had
+	contacts  []Contact // that no other user has had
 }
 
 func (e *export) start(text string) {
@@ -94,6 +96,9 @@ func (e *export) writeUser(ctx context.Context) error {
 		return err
 	}
 	for _, k := range e.User.Contacts {
+		e.Blocks = slices.DeleteFunc(e.Blocks, func(b Block) bool {
+			return b.Channel == k.Channel && b.Address == k.Address && removedBefore(&k, b.CreatedAt)
+		})
 		owners, err := c.List(ctx, ListParams{Search: k.Address, Limit: 2})
 		switch {
 		case err != nil:
@@ -101,7 +106,7 @@ func (e *export) writeUser(ctx context.Context) error {
 		case slices.ContainsFunc(owners.Items, func(o UserSummary) bool { return o.ID != e.User.ID }):
 			shared = append(shared, k.Address)
 		default:
-			e.addresses = append(e.addresses, k.Address)
+			e.contacts = append(e.contacts, k)
 		}
 	}
 	head, err := json.Marshal(struct {
@@ -149,17 +154,44 @@ func (e *export) writeJobs(ctx context.Context) error {
 	e.start(`],"jobs":[`)
 	err := e.writeMatches(ctx, notifyq.ListParams{User: e.User.ID}, func(*notifyq.Job) bool { return true })
 	written := map[uuid.UUID]bool{}
-	for i := 0; i < len(e.addresses) && err == nil; i++ {
-		forms := e.c.core.Canonicals(e.addresses[i])
-		err = e.writeMatches(ctx, notifyq.ListParams{Search: e.addresses[i]}, func(j *notifyq.Job) bool { // a search also matches keys
-			own := j.User == "" && !written[j.ID] && slices.Contains(forms, e.c.core.Canonical(string(j.Channel), j.Recipient))
-			if own {
-				written[j.ID] = true
-			}
-			return own
-		})
+	for i := 0; i < len(e.contacts) && err == nil; i++ {
+		err = e.writeJobsTo(ctx, &e.contacts[i], written)
 	}
 	return err
+}
+
+// removedBefore reports whether the contact may have had a new owner at that time.
+func removedBefore(k *Contact, at time.Time) bool {
+	return !k.RemovedAt.IsZero() && k.RemovedAt.Before(at)
+}
+
+// writeJobsTo writes a contact's jobs that name no user. A search also matches keys, and other people's IDs on other channels.
+func (e *export) writeJobsTo(ctx context.Context, k *Contact, written map[uuid.UUID]bool) error {
+	search, canonical := notifyq.ListParams{Search: k.Address}, e.c.core.Canonical(string(k.Channel), k.Address)
+	base, _, _ := strings.Cut(string(k.Channel), ".")
+	anyChannel := address.Mailbox(canonical) != "" || strings.HasPrefix(k.Address, "+")
+	numbers := map[string]bool{} // a national number can match several countries
+	if base == "SMS" && address.IsNational(k.Address) {
+		err := e.writeMatches(ctx, search, func(j *notifyq.Job) bool {
+			if address.Same(j.Recipient, k.Address) && !address.IsNational(j.Recipient) {
+				numbers[address.Number(j.Recipient)] = true
+			}
+			return false
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return e.writeMatches(ctx, search, func(j *notifyq.Job) bool {
+		onChannel := covers(notifyq.Channel(base), j.Channel)
+		same := (onChannel || anyChannel) && e.c.core.Canonical(string(j.Channel), j.Recipient) == canonical ||
+			onChannel && base == "SMS" && len(numbers) < 2 && address.Same(j.Recipient, k.Address)
+		if !same || j.User != "" || written[j.ID] || removedBefore(k, j.CreatedAt) {
+			return false
+		}
+		written[j.ID] = true
+		return true
+	})
 }
 
 func (e *export) writeMatches(ctx context.Context, p notifyq.ListParams, keep func(*notifyq.Job) bool) error {
