@@ -27,6 +27,8 @@ import (
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/reports"
+	"github.com/notifyq/notifyq/users"
+	usersapi "github.com/notifyq/notifyq/users/api"
 )
 
 const (
@@ -123,6 +125,9 @@ webhooks replay | crm -tenant acme -state pending -reason r
 webhooks disable | crm -tenant acme -reason r
 webhooks enable | crm -tenant acme -reason r
 webhooks delete | crm -tenant acme -yes -reason r
+users list |
+users show | u1
+users erase | u1 -yes -reason r
 purge | acme -yes -reason r
 templates check | {templates}`
 
@@ -135,7 +140,7 @@ func cliOutput(t *testing.T) surface {
 	})
 	require.NoError(t, err)
 	job, event := addFailedJobs(t, db, client)
-	url, backendURL := serveAPI(t, client), serveBackendAPI(t, client)
+	url, backendURL, usersURL := serveAPI(t, client), serveBackendAPI(t, client), serveUsersAPI(t, db, client)
 	templates := t.TempDir()
 	require.NoError(t, os.CopyFS(templates, fstest.MapFS{"t/sms.tmpl": {Data: []byte("{{.Data.a}}")}}))
 	ids := strings.NewReplacer("{templates}", templates, "{job}", job.String(), "{event}", event.String(), "{redrive}", redriveID)
@@ -155,6 +160,9 @@ func cliOutput(t *testing.T) surface {
 		}
 		if strings.HasPrefix(name, "senders ") || name == "purge" {
 			p.Args[3] = backendURL
+		}
+		if strings.HasPrefix(name, "users ") {
+			p.Args[3] = usersURL
 		}
 		cli.Main(p) // some commands print their result and then exit with a code other than 0
 		require.NotEmpty(t, out.String(), "%s: %s", args, &problems)
@@ -238,4 +246,20 @@ func listedKeys(t *testing.T, db *dbtest.DB) string {
 		require.Zero(t, code, "%s: %s", args, &problems)
 	}
 	return out.String()
+}
+
+// serveUsersAPI returns the URL of an API that has the user u1.
+func serveUsersAPI(t *testing.T, db *dbtest.DB, client *notifyq.Client) string {
+	people, err := users.New(db.Pool, client, users.Config{})
+	require.NoError(t, err)
+	require.NoError(t, people.Put(t.Context(), users.User{ID: "u1", Addresses: map[notifyq.Channel]string{"EMAIL": "u1@example.com"}}))
+	h, err := usersapi.New(usersapi.Config{Users: people, Config: httpapi.Config{
+		Client: client, Timeout: time.Minute, Authenticate: func(*http.Request) (httpapi.Identity, error) {
+			return httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{"read", "users", "operate"}}, nil
+		},
+	}})
+	require.NoError(t, err)
+	server := httptest.NewServer(h)
+	t.Cleanup(server.Close)
+	return server.URL
 }
