@@ -23,6 +23,7 @@ type page struct {
 	Title, Text  string
 	Action       string // the button: "unsubscribe", "undo" or none
 	Name         string // of the subscription
+	Sender       string
 	Words        locale.Page
 	Nonce        string
 }

@@ -44,6 +44,9 @@ type Options struct {
 	// Templates supplies the default locale and the files messages.LOCALE.json, which change the page's words or add
 	// languages. Without it, the page is in English, German, French or Spanish, as the browser prefers.
 	Templates *templates.Set
+	// SenderName returns the name of the application or tenant, which heads the page as plain text. It is called concurrently,
+	// for each request with a valid link. If it is nil or returns "", the page names nobody.
+	SenderName func(ctx context.Context, tenant string) string
 }
 
 // Handler returns a handler that reads a token from the last path segment. GET and HEAD change nothing, because mail
@@ -69,6 +72,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.Words = catalogue.Page("", r.Header.Get("Accept-Language"), defaultLocale)
 	if p.status == http.StatusOK {
 		p.Name = h.describe(p.subscription, p.Words)
+		if name := h.options.SenderName; name != nil {
+			p.Sender = name(r.Context(), p.subscription.Tenant)
+		}
 	}
 	p.write(w)
 }

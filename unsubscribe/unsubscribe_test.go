@@ -310,3 +310,10 @@ func TestThePageIsInTheBrowsersLanguage(t *testing.T) {
 	require.Contains(t, get(unsubscribe.Options{Templates: set}, link, "ja"), "„&lt;b&gt;Neues (E-Mail)“ abbestellen?")
 	require.Contains(t, get(unsubscribe.Options{Templates: set}, link, "he"), `<html lang="he" dir="rtl">`)
 }
+
+func TestPageNamesTheSender(t *testing.T) {
+	s := open(t)
+	s.handler = unsubscribe.Handler(s.client, unsubscribe.Options{SenderName: func(_ context.Context, tenant string) string { return "Shop " + tenant }})
+	require.Contains(t, s.request("GET", s.send(mail{tenant: "<b>"})[0].UnsubscribeURL, "", 200), "<bdi>Shop &lt;b&gt;</bdi>")
+	require.NotContains(t, s.request("GET", base+"x", "", 404), "Shop")
+}

@@ -43,6 +43,9 @@ type Config struct {
 	// ShowKeys lets users of [Client.Handler] see their items' keys and groups, and select items by them. Set it only if those
 	// reveal nothing that is private.
 	ShowKeys bool
+	// SenderName returns the name of the application or tenant, which heads the preference and unsubscribe pages as plain text.
+	// It is called concurrently, for each request with a valid link. If it is nil or returns "", the pages name nobody.
+	SenderName func(ctx context.Context, tenant string) string
 }
 
 // Client manages users and notifies them. It is safe for concurrent use, unless it came from [Client.In] or [Client.InSQL].

@@ -55,14 +55,17 @@ func (cfg *Config) checkHandler() (err error) {
 
 // Handler serves users' browsers and apps. Mount it at /me/, or below a prefix with [http.StripPrefix]:
 //
+//	GET       /me/inbox.js     the web component <notifyq-inbox>
+//	GET       /me/inbox/view   the component's texts
 //	GET       /me/inbox        a page of the inbox
 //	POST      /me/inbox/mark   mark items
 //	GET       /me/stream       the inbox's counts, as server-sent events
 //	GET,PATCH /me/preferences
 //	GET,POST  /me/page/{link}  the preference page and one-click unsubscribe (RFC 8058)
 //
-// The page's link is its only credential, and the other routes take a [Client.Token] as a bearer token. Do not put the handler
-// behind authentication or CSRF protection. It serves all tenants, unless c came from [Client.ForTenant].
+// The script is public. The page's link is its only credential, and the other routes take a [Client.Token] as a bearer token.
+// Do not put the handler behind authentication or CSRF protection. It serves all tenants, unless c came from
+// [Client.ForTenant].
 //
 // A stream ends when its token expires, its user is erased, or [http.Server.Shutdown] is called. A process allows 10,000
 // streams, and 20 for each user.
@@ -79,6 +82,8 @@ func (c *Client) Handler() http.Handler {
 		memory: quota.New(httpserver.OwnMemoryBytes),
 	}
 	mux := http.NewServeMux()
+	mux.HandleFunc("GET /me/inbox.js", serveComponent)
+	mux.Handle("GET /me/inbox/view", h.withToken(h.componentView))
 	mux.Handle("GET /me/inbox", h.withToken(h.inbox))
 	mux.Handle("POST /me/inbox/mark", h.withToken(h.mark))
 	mux.HandleFunc("GET /me/stream", func(w http.ResponseWriter, r *http.Request) {
@@ -87,7 +92,7 @@ func (c *Client) Handler() http.Handler {
 	})
 	mux.Handle("GET /me/preferences", h.withToken(h.preferences))
 	mux.Handle("PATCH /me/preferences", h.withToken(h.setPreferences))
-	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/stream", "/me/preferences"} {
+	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/inbox/view", "/me/stream", "/me/preferences"} {
 		mux.HandleFunc("OPTIONS "+path, h.preflight)
 	}
 	mux.HandleFunc("GET /me/page/{link}", h.page)
@@ -203,7 +208,8 @@ func (h *handler) preflight(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Access-Control-Allow-Methods", "GET, POST, PATCH")
-	w.Header().Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Last-Event-ID")
+	// HTTP clients and tracers add their own headers. The wildcard covers all but Authorization.
+	w.Header().Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Last-Event-ID, *")
 	w.Header().Set("Access-Control-Max-Age", "7200")
 	w.WriteHeader(http.StatusNoContent)
 }

@@ -25,6 +25,7 @@ var pageTemplate = sync.OnceValue(func() *template.Template { return template.Mu
 // view is the content of the preference page.
 type view struct {
 	status      int
+	Sender      string
 	Title, Text string
 	Action      string // the button for the link's category: "unsubscribe", "undo" or none
 	Groups      []viewGroup
@@ -33,13 +34,18 @@ type view struct {
 }
 
 type viewGroup struct {
-	Title, Text string
-	Boxes       []viewBox
+	Title string    `json:"title"`
+	Text  string    `json:"text"`
+	Boxes []viewBox `json:"boxes"`
 }
 
 type viewBox struct {
-	Value, Label, Note string
-	On, Fixed, Blocked bool
+	Value   string `json:"value"`
+	Label   string `json:"label"`
+	Note    string `json:"note"`
+	On      bool   `json:"on"`
+	Fixed   bool   `json:"fixed"`
+	Blocked bool   `json:"blocked"`
 }
 
 // page changes nothing on GET, because mail filters open links.
@@ -59,12 +65,15 @@ func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (h *handler) words(r *http.Request, stored string) locale.Page {
-	var catalogue *locale.Catalogue
-	var defaultLocale string
+func (h *handler) catalogue() (_ *locale.Catalogue, defaultLocale string) {
 	if set := h.c.cfg.Templates; set != nil {
-		catalogue, defaultLocale = locale.Of(set)
+		return locale.Of(set)
 	}
+	return nil, ""
+}
+
+func (h *handler) words(r *http.Request, stored string) locale.Page {
+	catalogue, defaultLocale := h.catalogue()
 	return catalogue.Page(stored, r.Header.Get("Accept-Language"), defaultLocale)
 }
 
@@ -97,10 +106,14 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, l
 		}
 		return s.keep(r, v.size())
 	})
-	if err == nil {
-		v.write(w, words)
+	if err != nil {
+		return err
 	}
-	return err
+	if name := h.c.cfg.SenderName; name != nil {
+		v.Sender = name(r.Context(), s.tenant)
+	}
+	v.write(w, words)
+	return nil
 }
 
 // pageForm returns nil unless the request is a POST.

@@ -18,6 +18,7 @@ import (
 
 // A credential is a kind, a user's ref, a body and a signature, in base64. Links stay in mailboxes for years, so every release
 // must read this format. The signature's key belongs to one user of one tenant, and is deleted by erasure.
+// component.js tells users apart by the ref at the start of a token.
 const (
 	kindToken = 1 // the body is the expiry, in Unix milliseconds
 	kindLink  = 2 // the body is a category and a channel, which may be empty, separated by a space

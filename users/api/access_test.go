@@ -58,7 +58,7 @@ func TestEveryRouteRequiresItsScope(t *testing.T) {
 	plain, err := httpapi.New(httpapi.Config{Client: new(notifyq.Client), Authenticate: authenticate})
 	require.NoError(t, err)
 	type lister interface{ Patterns() []string }
-	known := slices.Concat(plain.(lister).Patterns(), ownRoutes, []string{"GET /me/stream", "GET /me/page/{link}", "POST /me/page/{link}"})
+	known := slices.Concat(plain.(lister).Patterns(), ownRoutes, []string{"GET /me/stream", "GET /me/inbox.js", "GET /me/inbox/view", "GET /me/page/{link}", "POST /me/page/{link}"})
 	for pattern := range profileRoutes {
 		known = append(known, pattern)
 	}
@@ -178,7 +178,7 @@ func TestATenantsLimitsRefuseUsersAndNotices(t *testing.T) {
 func TestBrowsersOfAnAllowedOriginPassThePreflight(t *testing.T) {
 	t.Parallel()
 	s := serve(t)
-	for _, pattern := range append(ownRoutes, "GET /me/stream") {
+	for _, pattern := range append(ownRoutes, "GET /me/stream", "GET /me/inbox/view") {
 		w := s.do("", "OPTIONS "+strings.Fields(pattern)[1], "")
 		require.Equal(t, http.StatusNoContent, w.Code, pattern)
 		require.Equal(t, "https://app.example", w.Header().Get("Access-Control-Allow-Origin"))

@@ -80,6 +80,7 @@ func ownRoutes() (all []route.Route) {
 			all = append(all, hidden(http.MethodOptions, r.Op.Path))
 		}
 	}
+	all = append(all, hidden(http.MethodGet, "/me/inbox.js"), hidden(http.MethodGet, "/me/inbox/view"), hidden(http.MethodOptions, "/me/inbox/view"))
 	return append(all, hidden(http.MethodGet, "/me/page/{link}"), hidden(http.MethodPost, "/me/page/{link}")) // HTML
 }
 

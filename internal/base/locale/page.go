@@ -16,11 +16,29 @@ type Page struct {
 
 // Page chooses by the user's stored locale, then by the Accept-Language header, and then by the default locale.
 func (c *Catalogue) Page(stored, acceptLanguage, defaultLocale string) Page {
-	p := Page{Words: c.In(slices.Concat([]string{stored}, accepted(acceptLanguage), []string{defaultLocale})...), Dir: "ltr"}
+	return c.page("page.", slices.Concat([]string{stored}, accepted(acceptLanguage), []string{defaultLocale}))
+}
+
+// Inbox is like Page, but prefers the language of the page around the inbox. It also returns the texts of the keys inbox.*,
+// without that prefix.
+func (c *Catalogue) Inbox(around, stored, acceptLanguage, defaultLocale string) (Page, map[string]string) {
+	p := c.page("inbox.", slices.Concat([]string{around, stored}, accepted(acceptLanguage), []string{defaultLocale}))
+	texts := map[string]string{}
+	for key := range builtIn().languages["en"] {
+		if name, ok := strings.CutPrefix(key, "inbox."); ok {
+			texts[name] = p.Text(key)
+		}
+	}
+	return p, texts
+}
+
+// page takes Lang and Dir from the best language that has a key with the prefix.
+func (c *Catalogue) page(prefix string, wanted []string) Page {
+	p := Page{Words: c.In(wanted...), Dir: "ltr"}
 	t := language.English
 	for _, tag := range slices.Backward(p.tags) {
 		for key := range cmp.Or(c, builtIn()).languages[tag] {
-			if strings.HasPrefix(key, "page.") { // a file may translate only digests
+			if strings.HasPrefix(key, prefix) { // a file may translate only digests
 				t, _ = Parse(tag)
 				break
 			}

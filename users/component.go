@@ -1,0 +1,84 @@
+package users
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	_ "embed"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+)
+
+var (
+	//go:embed component.js
+	componentJS string
+	//go:embed component.css
+	componentCSS string
+
+	acceptsGzip = regexp.MustCompile(`(?i)(^|,)\s*gzip\s*(;\s*q=(1|0\.0*[1-9])|,|$)`)
+)
+
+type module struct {
+	plain, compressed []byte
+	etag              string
+}
+
+var componentModule = sync.OnceValue(func() module {
+	plain := []byte(strings.Replace(componentJS, "/* component.css */", componentCSS, 1))
+	var compressed bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&compressed, gzip.BestCompression) // the level is valid, and a buffer cannot fail
+	_, _ = w.Write(plain)
+	_ = w.Close()
+	return module{plain, compressed.Bytes(), fmt.Sprintf(`W/"%.12x"`, sha256.Sum256(plain))}
+})
+
+// serveComponent allows every origin, because the script is the same for everybody.
+func serveComponent(w http.ResponseWriter, r *http.Request) {
+	m, header := componentModule(), w.Header()
+	header.Set("Content-Type", "text/javascript; charset=utf-8")
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Access-Control-Allow-Origin", "*")
+	header.Set("Cache-Control", "public, max-age=300")
+	header.Set("ETag", m.etag)
+	header.Add("Vary", "Accept-Encoding")
+	body := m.plain
+	if header.Get("Content-Encoding") == "" && acceptsGzip.MatchString(r.Header.Get("Accept-Encoding")) { // middleware may compress
+		header.Set("Content-Encoding", "gzip")
+		body = m.compressed
+	}
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body))
+}
+
+// componentView has the component's translated texts. Open tabs keep an older script, so members can only be added.
+type componentView struct {
+	Lang   string            `json:"lang"`
+	Dir    string            `json:"dir"`
+	Words  map[string]string `json:"words"`
+	Groups []viewGroup       `json:"groups,omitempty"`
+}
+
+func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s session) error {
+	const maxLangBytes = 64
+	query := r.URL.Query()
+	lang := query.Get("lang")
+	switch {
+	case len(lang) > maxLangBytes:
+		return invalid("lang", fmt.Sprintf("must be at most %d bytes", maxLangBytes))
+	case query.Has("preferences") && query.Get("preferences") != "true":
+		return invalid("preferences", "must be true or omitted")
+	}
+	catalogue, defaultLocale := h.catalogue()
+	words, texts := catalogue.Inbox(lang, s.locale, r.Header.Get("Accept-Language"), defaultLocale)
+	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (_ componentView, err error) {
+		var list []Preference
+		if query.Has("preferences") {
+			list, err = s.c.Preferences(ctx, s.id)
+		}
+		return componentView{words.Lang, words.Dir, texts, viewGroups(words, list)}, err
+	})
+}

@@ -1,0 +1,62 @@
+package users
+
+import (
+	"compress/gzip"
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestComponentIsOneModuleUnder10KB(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox})
+	w := s.do("GET /me/inbox.js", "", "Accept-Encoding", "br, gzip, zstd")
+	require.Equal(t, "gzip", w.Header().Get("Content-Encoding"))
+	require.Less(t, w.Body.Len(), 10_000)
+	t.Log(w.Body.Len(), "bytes")
+	reader, err := gzip.NewReader(w.Body)
+	require.NoError(t, err)
+	script, err := io.ReadAll(reader)
+	require.NoError(t, err)
+	require.Contains(t, string(script), componentCSS)
+	require.NotRegexp(t, "[`$\\\\]", componentCSS, "it becomes a template literal")
+	require.NotRegexp(t, `\bimport[ (]`, string(script))
+	for _, encodings := range []string{"", "br", "gzip;q=0", "gzip; q=0.0, br"} {
+		require.Equal(t, script, s.do("GET /me/inbox.js", "", "Accept-Encoding", encodings).Body.Bytes(), encodings)
+	}
+	require.Equal(t, http.StatusNotModified, s.do("GET /me/inbox.js", "", "If-None-Match", w.Header().Get("ETag")).Code)
+}
+
+func TestComponentUsesThePagesLanguageAndThenTheUsers(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox})
+	require.NoError(t, s.Put(s.ctx, User{ID: "ann", Locale: "de"}))
+	for query, want := range map[string]string{
+		"lang=es-MX":                      `"title":"Notificaciones"`,
+		"lang=ja":                         `"lang":"de"`,
+		"lang=&preferences=true":          `"label":"In der App"`,
+		"preferences=1":                   "must be true or omitted",
+		"lang=" + strings.Repeat("a", 65): "must be at most 64 bytes",
+	} {
+		require.Contains(t, s.call(s.token("ann"), "GET /me/inbox/view?"+query, "").Body.String(), want)
+	}
+	require.Equal(t, http.StatusUnauthorized, s.do("GET /me/inbox/view", "").Code)
+}
+
+func TestPreferencePageNamesTheSender(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email})
+	require.NotContains(t, s.post(s.link(), ""), `class="sender"`)
+	s.all.cfg.SenderName = func(_ context.Context, tenant string) string { return "<b>" + tenant }
+	s.handler = s.all.Handler()
+	for _, page := range []string{s.do("GET "+s.link(), "").Body.String(), s.post(s.link(), "action=save")} {
+		require.Contains(t, page, "<bdi>&lt;b&gt;acme</bdi>")
+		require.Contains(t, page, "&lt;b&gt;acme</title>")
+	}
+	forged := signer{ref: s.signer().ref, secret: []byte("wrong")}.link(subject{})
+	require.NotContains(t, s.do("GET "+pagePath+forged, "").Body.String(), "acme")
+}
