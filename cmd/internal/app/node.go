@@ -212,7 +212,8 @@ func (n *Node) routes() (http.Handler, error) {
 		cfg.Demo = receiver
 	}
 	if n.cfg.Inbox {
-		cfg.Inbox = provider.NewInbox(s, n.worker.providers, n.client, n.log)
+		inbox := provider.NewInbox(s, n.worker.providers, n.client, n.log)
+		inbox.Users, cfg.Inbox = s.Users, inbox
 	}
 	api, err := standalone.New(cfg)
 	if err != nil {

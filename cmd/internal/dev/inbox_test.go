@@ -11,6 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/users"
 )
 
 // inbox requests the page whose URL -dev printed.
@@ -70,5 +71,26 @@ func TestInboxNeedsAnUnrestrictedKey(t *testing.T) {
 	for key, want := range map[string]int{operator: 200, reader: 401, tenant: 401, "": 401} {
 		status, _ := r.inbox(t, func(req *http.Request) { req.SetBasicAuth("", key) })
 		require.Equal(t, want, status, key)
+	}
+}
+
+func TestUsersGetABellAndANamedPreferencePage(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	r := run(t, db, "USERS=true", "PUBLIC_NAME=Tracker;acme=Acme")
+	r.shows(t, "/inbox?bell")
+	_, page := r.inbox(t, func(req *http.Request) { req.URL.RawQuery = "bell" })
+	require.Contains(t, page, "<notifyq-inbox>")
+	_, script := r.inbox(t, func(req *http.Request) { req.URL.Path = "/me/inbox.js" })
+	require.Contains(t, script, "customElements.define")
+
+	people, err := users.New(db.Pool, newClient(t, db), users.Config{})
+	require.NoError(t, err)
+	for tenant, name := range map[string]string{"": "Tracker", "acme": "Acme"} {
+		require.NoError(t, people.ForTenant(tenant).Put(t.Context(), users.User{ID: "u1"}))
+		path, err := people.ForTenant(tenant).PreferencesURL(t.Context(), "u1")
+		require.NoError(t, err)
+		_, page = r.inbox(t, func(req *http.Request) { req.URL.Path = path })
+		require.Contains(t, page, "<bdi>"+name+"</bdi>")
 	}
 }

@@ -53,6 +53,9 @@ func (s screen) welcome(set settings.Settings, base string) {
 	if set.Users {
 		s.say("\nUsers are enabled. Store one:\n")
 		s.say(`  curl -sS -X PUT %s/users/u1 -H 'Content-Type: application/json' -d '{"name":"Ann","addresses":{"EMAIL":"ann@example.com"}}'`, base)
+		s.say("\nThat user's bell and in-app inbox: %s/inbox?bell", base)
+	} else {
+		s.say("\nSet USERS=true to try users, their preferences and the in-app inbox.")
 	}
 	if set.Console {
 		s.say("\nWeb console: %s/console/", base)

@@ -42,7 +42,8 @@ type Settings struct {
 
 	APIRequireReason bool
 
-	PublicURL      string // without a trailing slash
+	PublicURL      string            // without a trailing slash
+	SenderNames    map[string]string // by tenant; "" has the default
 	EncryptionKeys []string
 
 	Users              bool

@@ -47,6 +47,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		"LOG_LEVEL=DEBUG", "API_KEYS=" + key, "API_REQUIRE_REASON=1", "API_MEMORY_MB=20", "API_MAX_CONNECTIONS=21", "DOCS=0", "CONSOLE=0", "DEMO=1", "CHANNELS=EMAIL,x.y-z_1", "MAX_RETRIES=0", "AMBIGUOUS_POLICY=park",
 		"RECIPIENT_FORMS=aliases", "RECIPIENT_COUNTRY=GB",
 		"USERS=true", "USERS_SHOW_KEYS=true", "USERS_RETENTION_DAYS=23", "USERS_ALLOWED_ORIGINS=https://App.example/, http://localhost:5173", "PUBLIC_URL=https://n.example",
+		"PUBLIC_NAME=Tracker",
 		"WORKER_CONCURRENCY=3", "WORKER_PAYLOAD_MEMORY_MB=48", "WORKER_BATCH_SIZE=4", "WORKER_POLL_INTERVAL_MS=50", "WORKER_SHUTDOWN_TIMEOUT_MS=60",
 		"JOB_VISIBILITY_TIMEOUT_SECONDS=7", "RECOVERY_INTERVAL_MS=800", "BASE_RETRY_DELAY_MS=9", "MAX_RETRY_DELAY_MS=10", "GIVE_UP_AFTER_HOURS=19",
 		"LOW_PRIORITY_SHARE=0.25", "RATE_LIMIT_MAX=11", "RATE_LIMIT_RESERVE=10", "RATE_LIMIT_WINDOW_SECONDS=12", "PROVIDER=http", "PROVIDER_TIMEOUT_MS=13",
@@ -67,6 +68,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		Channels: []notifyq.Channel{"EMAIL", "x.y-z_1"}, MaxRetries: 0, AmbiguousPolicy: notifyq.AmbiguousPark,
 		RecipientForms: FormsAliases, RecipientCountry: "GB",
 		Users: true, UsersShowKeys: true, UsersRetentionDays: 23, UsersOrigins: []string{"https://app.example", "http://localhost:5173"}, PublicURL: "https://n.example",
+		SenderNames:       map[string]string{"": "Tracker"},
 		WorkerConcurrency: 3, WorkerPayloadMemoryMB: 48, WorkerBatchSize: 4, WorkerPollInterval: 50 * time.Millisecond,
 		WorkerShutdownTimeout: 60 * time.Millisecond, VisibilityTimeout: 7 * time.Second, RecoveryInterval: 800 * time.Millisecond,
 		BaseRetryDelay: 9 * time.Millisecond, MaxRetryDelay: 10 * time.Millisecond, GiveUpAfter: 19 * time.Hour, LowPriorityShare: 0.25,
@@ -176,7 +178,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 89)
+	require.Len(t, names, 90)
 }
 
 // A setting that this role ignores may be used later, and is logged at startup.

@@ -76,6 +76,8 @@ func httpRows(s *Settings) []setting {
 		row("METRICS_HOST", "", host(&s.MetricsHost), "address of METRICS_PORT; defaults to HOST"),
 		row("PUBLIC_URL", "", publicURL(&s.PublicURL),
 			"URL of notifyq-api as seen from the internet, for unsubscribe links and delivery reports; set it on workers too"),
+		row("PUBLIC_NAME", "", senderNames(&s.SenderNames),
+			"sender's name on the preference and unsubscribe pages; TENANT=NAME replaces it for one tenant").readBy(RoleAPI),
 		row("LOG_LEVEL", "info", level(&s.LogLevel), "minimum log level"),
 		row("API_KEYS", "", apiKeys(&s.APIKeys),
 			"API keys, in addition to keys created with notifyq-api keys; without any key the API can only listen on loopback").keptSecret().readBy(RoleAPI),

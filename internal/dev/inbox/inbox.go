@@ -31,6 +31,8 @@ type Inbox struct {
 	Check func(notifyq.Delivery) []Refusal
 	// Console enables links to the console's job pages.
 	Console bool
+	// Users enables the page that shows <notifyq-inbox>.
+	Users bool
 	// Templates are previewed if their FS is set.
 	Templates templates.Config
 

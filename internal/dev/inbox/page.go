@@ -15,7 +15,10 @@ import (
 //go:embed page.html
 var pageSource string
 
-var pageTemplate = template.Must(template.New("inbox").Funcs(template.FuncMap{"join": strings.Join, "size": fileSize}).Parse(pageSource))
+//go:embed bell.html
+var bellSource string
+
+var pageTemplate = template.Must(template.New("inbox").Funcs(template.FuncMap{"join": strings.Join, "size": fileSize}).Parse(pageSource + bellSource))
 
 // policy allows the inline styles and data: images that the mail preview needs.
 const policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; " +
@@ -28,6 +31,7 @@ type page struct {
 	Content  content
 	Payload  string
 	Console  bool
+	Users    bool
 	Nonce    string
 
 	HasTemplates bool
@@ -36,9 +40,9 @@ type page struct {
 
 // ServeHTTP serves the inbox without authenticating the caller. The query parameter id selects a message, attachment
 // downloads one of its files, and list returns only the list, which the page polls. The parameter template previews a
-// template instead.
+// template instead, and bell shows <notifyq-inbox>.
 func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	p := page{Entries: in.list(), Console: in.Console, Nonce: rand.Text(), HasTemplates: in.Templates.FS != nil}
+	p := page{Entries: in.list(), Console: in.Console, Users: in.Users, Nonce: rand.Text(), HasTemplates: in.Templates.FS != nil}
 	h := w.Header()
 	h.Set("Content-Security-Policy", policy+"; script-src 'nonce-"+p.Nonce+"'")
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -56,6 +60,8 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case query.Has("template") && p.HasTemplates:
 		p.showPreview(in.checkTemplates(), query.Get("template"), query.Has("digest"))
 		p.render(w, "previews")
+	case query.Has("bell") && p.Users:
+		p.render(w, "bell")
 	case query.Has("list"):
 		p.render(w, "list")
 	case p.Selected == nil:
