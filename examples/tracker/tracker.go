@@ -70,7 +70,7 @@ func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string, pro
 	}
 	p := notifyq.ProviderConfig{Provider: provider}
 	app, err := users.Open(ctx, pool, users.Setup{
-		Config:     users.Config{Templates: set, URL: url},
+		Config:     users.Config{Templates: set, URL: url, SenderName: func(context.Context, string) string { return "Tracker" }},
 		Client:     notifyq.ClientConfig{Schema: schema},
 		Worker:     notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{email: p, slack: p, push: p}},
 		Categories: map[string]users.Declaration{"mention": mentions, "comment": comments, "summary": summaries, "invoice": invoices},

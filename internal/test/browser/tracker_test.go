@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -65,40 +64,37 @@ func TestTrackerHasALiveBellAndAPreferencePage(t *testing.T) {
 		_ = response.Body.Close()
 		require.Equal(t, http.StatusOK, response.StatusCode)
 	}
-	awaitBell := func(unread int, highlighted bool) {
-		t.Helper()
-		got(t, tab, chromedp.Poll[bool](fmt.Sprintf(`document.querySelector('#count').textContent === '%d unread' &&
-			document.querySelector('#bell').classList.contains('unseen') === %t`, unread, highlighted)))
-	}
+	p := inboxTab{t: t, ctx: tab}
 	const hostile = `<img src=x onerror="document.title='run'"></a><script>document.title='run'</script>`
 	do(t, tab, chromedp.Navigate(base))
-	awaitBell(0, false)
+	p.awaitCount(0)
 	got(t, tab, chromedp.Evaluate[bool](`window.neverReloaded = true`))
 	openIssue(hostile)
 	openIssue(strings.Repeat("W", 200))
-	awaitBell(2, true)
+	p.awaitCount(2)
 
-	do(t, tab, chromedp.Click(`#bell summary`))
-	awaitBell(2, false)
-	require.Equal(t, "Mentioned in #1: "+hostile, got(t, tab, chromedp.Text(`#items li:last-child a`)))
-	do(t, tab, chromedp.Click(`#items li:last-child a`))
-	awaitBell(1, false)
+	p.click(bell)
+	p.await(`$('li:last-child [part=title]').textContent`, "Mentioned in #1: "+hostile)
+	p.click(`li:last-child a`)
+	p.awaitCount(1)
 	require.True(t, got(t, tab, chromedp.Evaluate[bool](`window.neverReloaded && location.hash === '#issue-1'`)))
 
 	do(t, tab, chromedp.SendKeys(`input[name=title]`, "Third"), loads(press(kb.Enter)))
-	awaitBell(2, true)
+	p.awaitCount(2)
 	require.Equal(t, "#1 "+hostile, got(t, tab, chromedp.Text(`#issue-1 h3`)))
-	do(t, tab, chromedp.Click(`#bell summary`), chromedp.WaitVisible(`#items li:nth-child(3)`))
+	p.click(bell)
+	p.await(`[$$('li').length, $$('img').length, $('.content').scrollWidth - $('.content').clientWidth]`, "3,0,0")
 	require.True(t, got(t, tab, chromedp.Evaluate[bool](`document.title === 'Tracker' && !document.querySelector('img')`)))
 	t.Run("tracker is accessible", func(t *testing.T) { checkAccessible(t, tab) })
-	do(t, tab, chromedp.Click(`#read-all`))
-	awaitBell(0, false)
+	p.click(`[name=readAll]`)
+	p.awaitCount(0)
 
 	// The first box is the email of comments. The next belongs to the inbox, because the invoice's is disabled.
 	do(t, tab, withScripts(false), loads(chromedp.Click(`a[href="/preferences"]`)), press(kb.Tab, " ", kb.Tab, " "))
 	tabTo(t, tab, "Save preferences")
 	do(t, tab, loads(press(kb.Enter)))
 	require.Equal(t, "Your preferences are saved", got(t, tab, chromedp.Text(`h1`)))
+	require.Equal(t, "Tracker", got(t, tab, chromedp.Text(`.sender`)))
 	do(t, tab, withScripts(true), chromedp.Navigate(base+"/preferences"))
 	require.Equal(t, []string{"comment EMAIL", "mention INBOX"},
 		got(t, tab, chromedp.Evaluate[[]string](`[...document.querySelectorAll('[type=checkbox]:not(:checked)')].map(box => box.value)`)))
