@@ -256,7 +256,9 @@ func within(prefix string, err error) error {
 // their own credentials, so do not put mux behind authentication or CSRF protection.
 func (a *App) Mount(mux *http.ServeMux) {
 	mux.Handle("/me/", a.Users.Handler())
-	mux.Handle("/unsubscribe/", unsubscribe.Handler(a.Queue, unsubscribe.Options{Logger: a.Users.core.Log, Templates: a.Users.cfg.Templates}))
+	mux.Handle("/unsubscribe/", unsubscribe.Handler(a.Queue, unsubscribe.Options{
+		Logger: a.Users.core.Log, Templates: a.Users.cfg.Templates, SenderName: a.Users.cfg.SenderName,
+	}))
 }
 
 // WorkerConfig returns a copy of the complete configuration, for notifyqtest.RunDue or for a worker that you run yourself.

@@ -198,7 +198,7 @@ func (n *Node) routes() (http.Handler, error) {
 			Client: n.client, Channels: s.Channels, RequireReason: s.APIRequireReason, Logger: n.log,
 			MaxMemoryBytes: int64(s.APIMemoryMB) << 20, MaxRequests: s.APIMaxConnections / 4 * 3, PoolSize: s.DatabasePoolMax,
 		},
-		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil,
+		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil, SenderName: s.SenderName,
 		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Reports: webhooks, Users: n.users, Templates: n.templates,
 	}
 	if s.MetricsPort == nil {

@@ -17,7 +17,7 @@ import (
 func TestBouncesAndOptOutsStopLaterMail(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	r, client := run(t, db, "WORKER_POLL_INTERVAL_MS=10"), newClient(t, db)
+	r, client := run(t, db, "WORKER_POLL_INTERVAL_MS=10", "PUBLIC_NAME=Tracker"), newClient(t, db)
 	r.shows(t, "/inbox")
 	require.NoError(t, client.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, notifyq.Operation{}))
 	send := func(recipient string) (job notifyq.Job) {
@@ -41,6 +41,8 @@ func TestBouncesAndOptOutsStopLaterMail(t *testing.T) {
 	send("ann@example.com")
 	_, page := r.inbox(t, func(*http.Request) {})
 	link := regexp.MustCompile(`http://[^"]+/unsubscribe/[\w-]+`).FindString(page)
+	_, page = r.inbox(t, func(req *http.Request) { req.URL, _ = url.Parse(link) })
+	require.Contains(t, page, "<bdi>Tracker</bdi>")
 	mailClient := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := mailClient.PostForm(link, url.Values{"List-Unsubscribe": {"One-Click"}})
 	require.NoError(t, err)

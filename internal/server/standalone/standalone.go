@@ -42,6 +42,8 @@ type Config struct {
 	Users *users.Client
 	// Templates has the words of the unsubscribe page. It may be nil.
 	Templates *templates.Set
+	// SenderName returns the name on the unsubscribe page. It may be nil.
+	SenderName func(ctx context.Context, tenant string) string
 }
 
 // extensible is implemented by the handler that httpapi.New returns. Routes added through it share the API's
