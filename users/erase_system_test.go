@@ -170,6 +170,7 @@ func TestSystemEraseIsRepeatedAfterACallInFlight(t *testing.T) {
 	_, err := a.Get(ctx, "zoe-42")
 	require.ErrorIs(t, err, notifyq.ErrNotFound)
 	requireInvalid(t, "ID", a.Put(ctx, person("zoe-42")))
+	require.True(t, a.profile("zoe-42").User.Erasing, "support can find the user to repeat it")
 
 	erased, err := a.Erase(ctx, "zoe-42", op)
 	require.NoError(t, err)

@@ -352,3 +352,26 @@ func TestExportMatchesAddressesByOwnerAndChannel(t *testing.T) {
 		assert.Len(t, found.Items, 1)
 	}
 }
+
+func TestExplainShowsBouncesAndDeadDevices(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
+	a.put(person("ann", home))
+	a.addDevice("ann", "phone")
+	mail := a.notify(news("a", "ann")).Jobs[0]
+	a.run(0)
+	_, err := a.queue.RecordReports(t.Context(), []notifyq.Report{
+		{Provider: "ses", JobID: mail, Kind: notifyq.ReportBounced, Address: home, At: time.Now()},
+	})
+	require.NoError(t, err)
+	require.Equal(t, "a: EMAIL=SENT/bounced PUSH=SENT/sent", a.outcomes("ann"))
+	_, err = a.queue.Suppressions().Add(t.Context(), notifyq.Suppression{Channel: push, Address: "phone", Reason: "invalid"}, op)
+	require.NoError(t, err)
+	require.NoError(t, a.RemoveDeadDevices(t.Context()))
+
+	a.notify(news("b", "ann"))
+	a.run(0)
+	require.Equal(t, "b: EMAIL=CANCELLED/suppressed PUSH=SKIPPED/no_contact", a.outcomes("ann"))
+	require.True(t, a.profile("ann").User.Contacts[1].Dead)
+	require.Len(t, a.profile("ann").Blocks, 2)
+}

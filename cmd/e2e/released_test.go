@@ -184,8 +184,10 @@ func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 	} {
 		address := c.user + "@example.test"
 		r.gateway.plan(address, http.StatusUnprocessableEntity)
-		c.from.do(http.MethodPut, "/users/"+c.user, `{"name":"`+c.user+`","addresses":{"EMAIL":"`+address+`"}}`).want(http.StatusOK)
 		notice := `{"idempotencyKey":"k","category":"mention","to":["` + c.user + `"]}`
+		c.to.do(http.MethodPut, "/users/"+c.user, `{}`).want(http.StatusOK)
+		require.Contains(t, c.to.post("/notices", notice).want(http.StatusOK).body, `"unreached":["`+c.user)
+		c.from.do(http.MethodPut, "/users/"+c.user, `{"name":"`+c.user+`","addresses":{"EMAIL":"`+address+`"}}`).want(http.StatusOK)
 		var first, again struct{ Jobs, Replayed []string }
 		c.from.post("/notices", notice).want(http.StatusOK).into(&first)
 		require.Len(t, first.Jobs, 1)
@@ -198,6 +200,7 @@ func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 		r.gateway.awaits(address, 2)
 		c.to.ends(first.Jobs[0], "SENT")
 		require.Contains(t, string(r.gateway.seen(address)[1].Payload), "Hello "+c.user)
+		require.Contains(t, today.get("/users/"+c.user+"/explain").want(http.StatusOK).body, `"status":"SENT"`)
 		require.NotRegexp(t, "workers_outdated|settings_differ", c.from.get("/status").want(http.StatusOK).body)
 		worker.terminate()
 		require.Zero(t, worker.code())
