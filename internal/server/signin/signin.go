@@ -163,10 +163,11 @@ func (h *handler) serveConsole(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) share(w http.ResponseWriter, r *http.Request, v user, next http.Handler) {
-	r = r.WithContext(context.WithValue(r.Context(), viewerKey{}, v.Viewer))
+	ctx := context.WithValue(r.Context(), viewerKey{}, v.Viewer)
 	if v.onlyDefaultUsers {
-		r = r.WithContext(person.WithDefaultTenant(r.Context()))
+		ctx = person.WithDefaultTenant(ctx)
 	}
+	r = r.WithContext(ctx)
 	if err := h.cfg.Share(w, r, v.Actor, next); err != nil {
 		h.fail(w, r, err)
 	}
