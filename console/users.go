@@ -232,7 +232,7 @@ func (*userPage) Badge(o person.Outcome) badge {
 }
 
 func (u *userRequest) show(revealed bool) error {
-	cursor := u.r.FormValue("cursor")
+	cursor := u.r.URL.Query().Get("cursor")
 	p, err := u.users.Explain(u.ctx(), u.id, person.ExplainParams{Cursor: cursor})
 	if err == nil {
 		u.render(http.StatusOK, "user", "User "+userRow{UserSummary: p.User}.Key(u.id), &userPage{p, userRow{p.User, revealed}, cursor})

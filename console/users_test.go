@@ -48,6 +48,7 @@ func TestAUsersPageIsFoundMaskedAndRevealed(t *testing.T) {
 	require.Regexp(t, `(?s)Matching users.*acme.*zeta`, both)
 	_, page := b.post("find", url.Values{"q": {"WLEE@example.com"}})
 	require.Contains(t, page, "The user had no phone number.")
+	require.Contains(t, page, path+`/reveal?cursor="`)
 	require.NotRegexp(t, "Wanda|wlee", page+b.get("users"))
 
 	for action, want := range map[string]string{"/reveal": "Wanda &lt;script&gt;", "/export": `"payload":{"text":"hello"}`} {

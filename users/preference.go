@@ -49,10 +49,9 @@ type Preference struct {
 	ChannelOff bool `json:"channelOff,omitempty"`
 }
 
-// Values of user_preferences.source. Store.KeepOptOuts writes fromAddress.
+// Values of user_preferences.source. Store.KeepOptOuts writes fromAddress, and Put writes "import".
 const (
 	fromAPI     = "api"
-	fromImport  = "import"
 	fromToken   = "token"
 	fromPage    = "page"
 	fromLink    = "link"

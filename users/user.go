@@ -230,7 +230,7 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 const importPreferencesSQL = `
 insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at)
 select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else clock_timestamp() end,
-       '` + fromImport + `'::text, clock_timestamp()
+       'import'::text, clock_timestamp()
   from unnest($2::text[], $3::text[], $4::text[], $5::text[]) x (ref, category, channel, enabled)
 on conflict (tenant, ref, category, channel) do update
    set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
