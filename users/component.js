@@ -35,9 +35,9 @@ async function fetchToken(url) {
 
 // Session makes one user's requests. They fail once it has ended, so they never affect the next user.
 class Session extends AbortController {
-	constructor(token, renew) {
+	constructor(token, renew, restart) {
 		super();
-		Object.assign(this, {token, renew, user: userOf(token)});
+		Object.assign(this, {token, renew, restart, user: userOf(token)});
 	}
 
 	async fetch(path, options, renewed) {
@@ -46,8 +46,12 @@ class Session extends AbortController {
 			cache: 'no-store', ...options,
 		});
 		if (response.ok) return response;
-		if (response.status !== 401 || renewed) throw new Error(`the server returned status ${response.status}`);
-		await this.renew();
+		this.signal.throwIfAborted();
+		const error = new Error(`the server returned status ${response.status}`);
+		if (response.status !== 401) throw error;
+		this.renewing = true;
+		await (renewed ? this.restart(error) : this.renew());
+		this.renewing = false;
 		this.signal.throwIfAborted();
 		return this.fetch(path, options, true);
 	}
@@ -123,7 +127,7 @@ class Feed {
 	async #lead() {
 		const {signal} = this.#term = new AbortController();
 		this.#rank += Math.random(); // of two leaders, the lower one yields
-		const beat = () => this.#channel.postMessage({rank: this.#rank});
+		const beat = () => this.#session.renewing || this.#channel.postMessage({rank: this.#rank}); // a token source may hang
 		beat();
 		this.#timer = setInterval(beat, HEARTBEAT_MS);
 		for (let failures = 0; !signal.aborted; failures++) {
@@ -133,7 +137,6 @@ class Feed {
 					this.#channel.postMessage({rank: this.#rank, counts});
 					this.#onCounts(this.#counts = counts);
 				});
-				await this.#session.renew(); // a stream ends when its token expires
 			} catch (error) {
 				warn(error);
 			}
@@ -430,11 +433,8 @@ class View {
 
 class Inbox extends HTMLElement {
 	static observedAttributes = ['token-url', 'lang'];
-	#getToken; #session; #renewal; #retry;
+	#getToken; #session; #renewal; #retry; #connection;
 	#failures = 0;
-
-	// Another tab may have signed out or changed the user.
-	#onVisibility = () => document.hidden || (this.#session ? this.#renew().catch(warn) : this.refresh());
 
 	constructor() {
 		super();
@@ -450,40 +450,47 @@ class Inbox extends HTMLElement {
 	set getToken(source) {
 		if (source === this.#getToken) return;
 		this.#getToken = source;
-		this.refresh();
+		this.#ask(); // a framework may set a new function on every render
 	}
 
 	connectedCallback() {
-		document.addEventListener('visibilitychange', this.#onVisibility);
+		// Another page may have signed out or changed the user.
+		const {signal} = this.#connection = new AbortController(), check = () => document.hidden || this.#renew();
+		document.addEventListener('visibilitychange', check, {signal});
+		for (const type of ['focus', 'online']) addEventListener(type, check, {signal});
+		addEventListener('pageshow', event => event.persisted && this.refresh(), {signal});
 		this.refresh();
 	}
 
 	disconnectedCallback() {
-		document.removeEventListener('visibilitychange', this.#onVisibility);
-		this.#end();
+		this.#connection.abort();
 		this.refresh();
 	}
 
 	attributeChangedCallback(name, before, after) {
-		if (before === after) return;
-		this.#end();
-		this.refresh();
+		if (before !== after) this.refresh();
 	}
 
-	// refresh asks the token source who is signed in.
+	// refresh clears the element, and asks the token source who is signed in.
 	refresh() {
+		this.#end();
+		this.#ask();
+	}
+
+	#ask() {
 		clearTimeout(this.#retry);
 		this.#renewal = null;
-		if (this.isConnected) this.#renew().catch(error => this.#restart(error));
+		if (this.isConnected) this.#renew();
 	}
 
-	// Concurrent callers share one renewal. If refresh replaces it, its result is ignored.
+	// Concurrent callers share one renewal. If another replaces it, its result is ignored.
+	// A failure ends the session, because it may mean that the user has signed out or was erased.
 	#renew() {
 		const current = () => this.#renewal === renewal;
 		const renewal = this.#renewal ??= Promise.resolve()
 			.then(() => current() && this.#token())
 			.then(token => current() ? this.#use(token) : this.#renewal)
-			.catch(error => current() && Promise.reject(error))
+			.catch(error => current() ? this.#restart(error) : this.#renewal)
 			.finally(() => current() && (this.#renewal = null));
 		return renewal;
 	}
@@ -505,7 +512,7 @@ class Inbox extends HTMLElement {
 	}
 
 	async #begin(token) {
-		const session = this.#session = new Session(token, () => session.signal.aborted || this.#renew());
+		const session = this.#session = new Session(token, () => this.#renew(), error => this.#restart(error));
 		const {lang} = this.closest('[lang]') ?? document.documentElement;
 		const path = `inbox/view?${new URLSearchParams({lang})}`;
 		try {
@@ -519,7 +526,8 @@ class Inbox extends HTMLElement {
 	#restart(error) {
 		warn(error);
 		this.#end();
-		this.#retry = setTimeout(() => this.refresh(), backoff(this.#failures++));
+		clearTimeout(this.#retry);
+		this.#retry = setTimeout(() => this.#renew(), backoff(this.#failures++));
 	}
 
 	#end() {

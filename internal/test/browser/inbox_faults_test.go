@@ -1,0 +1,49 @@
+package main
+
+import (
+	"fmt"
+	"testing"
+)
+
+func TestInboxLeaderWithoutATokenYields(t *testing.T) {
+	for name, source := range map[string]string{
+		"fails": `Promise.reject(new Error('down'))`, "hangs": `new Promise(() => {})`, "repeats a refused token": `token`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			tab := openTab(t, "notifyq-inbox:")
+			s := serveInbox(t)
+			p := visit(t, tab, s.url)
+			p.awaitCount(0)
+			// Two elements share a stream as two tabs do. Only the first one's token expires.
+			p.run(fmt.Sprintf(`const send = fetch, token = await (await send('/token')).text(), expiry = window.expiry = new AbortController();
+				window.fetch = async (url, options) => !options.headers?.Authorization.endsWith(token) ? send(url, options) :
+					expiry.signal.aborted ? new Response('', {status: 401}) :
+					send(url, {...options, signal: AbortSignal.any([options.signal, expiry.signal])});
+				inbox.getToken = () => expiry.signal.aborted ? %s : token;
+				document.body.append(inbox)`, source))
+			p.awaitCount(0)
+			p.run(`inbox.before(inbox.cloneNode())`)
+			p.awaitCount(0)
+			p.run(`expiry.abort()`)
+			s.tell("ann", "one")
+			p.awaitCount(1)
+		})
+	}
+}
+
+func TestInboxClearsAUserWhoMayHaveLeft(t *testing.T) {
+	tab := openTab(t, "notifyq-inbox:")
+	p := visit(t, tab, serveInbox(t).url)
+	p.run(`window.token = await (await fetch('/token')).text(); window.answer = token; inbox.getToken = () => answer`)
+	for _, change := range []string{
+		`answer = '<h1>Sign in</h1>'; document.dispatchEvent(new Event('visibilitychange'))`,
+		`answer = null; dispatchEvent(new Event('focus'))`,
+		`answer = new Promise(() => {}); dispatchEvent(new PageTransitionEvent('pageshow', {persisted: true}))`,
+		`answer = new Promise(() => {}); inbox.refresh()`,
+	} {
+		p.run(`answer = token; inbox.refresh()`)
+		p.await(`root.childElementCount > 0`, true)
+		p.run(change + `; await new Promise(done => setTimeout(done)); window.shown = root.childElementCount`)
+		p.await(`shown /* after `+change+` */`, 0)
+	}
+}
