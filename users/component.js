@@ -205,6 +205,7 @@ class View {
 	tab = 'all'; // or unread, archived or preferences
 	page = null; // all loaded items, with the first page's upTo and the last page's nextCursor
 	queue = Promise.resolve();
+	unsaved = false; // a change failed, so the error stays until the next change or Reload
 
 	constructor(root, session, path, {words, lang, dir}) {
 		Object.assign(this, {root, session, path, words, lang});
@@ -261,7 +262,11 @@ class View {
 	}
 
 	errorBar() {
-		const retry = element('button', {onclick: () => this.select(this.tab, this.panel)}, this.words.reload);
+		const onclick = () => {
+			this.clearError();
+			this.select(this.tab, this.panel);
+		};
+		const retry = element('button', {onclick}, this.words.reload);
 		return this.error = element('div', {part: 'error', role: 'alert', hidden: true}, this.words.error, retry);
 	}
 
@@ -302,7 +307,8 @@ class View {
 		this.back.hidden = !preferences;
 		this.tabs.hidden = this.settings.hidden = preferences;
 		this.readAll.hidden = preferences || tab === 'archived';
-		this.error.hidden = this.empty.hidden = this.more.hidden = this.list.ariaBusy = true;
+		this.error.hidden = !this.unsaved;
+		this.empty.hidden = this.more.hidden = this.list.ariaBusy = true;
 		for (const button of this.tabs.children) button.ariaPressed = button.name === `tab-${tab}`;
 		this.list.replaceChildren();
 		focus?.focus();
@@ -314,7 +320,13 @@ class View {
 		this.queue = this.queue.then(task).catch(error => this.fail(error));
 	}
 
-	fail(error) {
+	clearError() {
+		this.unsaved = false;
+		this.error.hidden = true;
+	}
+
+	fail(error, unsaved) {
+		this.unsaved ||= unsaved;
 		warn(error);
 		this.error.hidden = this.list.ariaBusy = false;
 	}
@@ -349,7 +361,7 @@ class View {
 	showItems(page, firstAdded) {
 		const focused = this.root.activeElement, rows = this.list.children;
 		const index = focused === this.more ? firstAdded : [...rows].findIndex(row => row.contains(focused));
-		if (!this.page) this.error.hidden = true; // an earlier attempt may have failed
+		if (!this.page) this.error.hidden = !this.unsaved; // an earlier attempt may have failed
 		this.page = page;
 		reconcile(this.list, page.items, item => item.id, item => this.row(item));
 		this.list.ariaBusy = false;
@@ -393,8 +405,8 @@ class View {
 
 	// It bypasses the queue, because a link may be about to leave the page.
 	mark(state, selection) {
-		this.error.hidden = true;
-		this.session.call('inbox/mark', 'POST', {state, ...selection}).then(() => this.load(), error => this.fail(error));
+		this.clearError();
+		this.session.call('inbox/mark', 'POST', {state, ...selection}).then(() => this.load(), error => this.fail(error, true));
 	}
 
 	async loadPreferences(task) {
@@ -416,10 +428,10 @@ class View {
 		const input = element('input', {part: 'switch', type: 'checkbox', role: 'switch', value});
 		input.onchange = () => {
 			const enabled = input.checked;
-			this.error.hidden = true;
+			this.clearError();
 			this.enqueue(() => this.session.call('preferences', 'PATCH', {preferences: [{category, channel, enabled}]}).catch(error => {
 				input.checked = !enabled;
-				throw error;
+				this.fail(error, true);
 			}));
 			this.load();
 		};

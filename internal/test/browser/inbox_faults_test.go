@@ -47,3 +47,19 @@ func TestInboxClearsAUserWhoMayHaveLeft(t *testing.T) {
 		p.await(`shown /* after `+change+` */`, 0)
 	}
 }
+
+func TestInboxReportsAFailedChangeAfterTheUserMovesOn(t *testing.T) {
+	tab := openTab(t, "notifyq-inbox:")
+	p := visit(t, tab, serveInbox(t).url)
+	p.click(bell)
+	p.click(`[name=preferences]`)
+	p.run(`const send = fetch; window.fetch = (url, options) =>
+		options.method === 'PATCH' ? new Promise(done => window.respond = done) : send(url, options)`)
+	p.click(`[value="activity EMAIL"]`)
+	p.click(`[name=back]`)
+	p.await(`typeof respond`, "function")
+	p.run(`respond(new Response('', {status: 503}))`)
+	p.await(`[$('[part=empty]').hidden, $('[part=error]').hidden]`, "false,false")
+	p.click(`[part=error] button`)
+	p.await(`$('[part=error]').hidden`, true)
+}
