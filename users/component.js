@@ -229,7 +229,7 @@ class View {
 		};
 		for (const type of ['resize', 'scroll']) addEventListener(type, () => this.place(), {signal: session.signal, capture: true});
 		new Feed(session, counts => {
-			this.showCounts(counts);
+			this.showCounts(this.streamed = counts);
 			if (this.open && !document.hidden && this.tab !== 'preferences') this.load();
 		});
 	}
@@ -343,7 +343,7 @@ class View {
 
 	// Without more, it reloads as many pages as are shown.
 	async loadItems(more) {
-		const {tab} = this, shown = this.page?.items.length ?? 0;
+		const {tab, streamed} = this, shown = this.page?.items.length ?? 0;
 		const wanted = more ? shown + PAGE_ITEMS : Math.ceil((shown || 1) / PAGE_ITEMS) * PAGE_ITEMS;
 		let page = more ? this.page : {items: []};
 		do {
@@ -352,7 +352,7 @@ class View {
 			const next = await this.session.call(`inbox?${query}`);
 			page = {upTo: page.upTo, ...next, items: [...page.items, ...next.items]};
 		} while (page.nextCursor && page.items.length < wanted);
-		this.showCounts(page);
+		if (streamed === this.streamed) this.showCounts(page); // or else the stream may be newer
 		if (tab !== this.tab) return;
 		this.showItems(page, more ? shown : -1);
 		if (page.unseen && page.upTo && this.open) await this.session.call('inbox/mark', 'POST', {state: 'seen', upTo: page.upTo});

@@ -63,3 +63,23 @@ func TestInboxReportsAFailedChangeAfterTheUserMovesOn(t *testing.T) {
 	p.click(`[part=error] button`)
 	p.await(`$('[part=error]').hidden`, true)
 }
+
+func TestInboxKeepsTheStreamsCountAfterASlowList(t *testing.T) {
+	tab := openTab(t)
+	s := serveInbox(t)
+	p := visit(t, tab, s.url)
+	p.awaitCount(0)
+	p.run(`const send = fetch; await new Promise(held => {
+		window.fetch = async (url, options) => {
+			const response = await send(url, options);
+			if (url.pathname === '/me/inbox') await new Promise(done => held(window.release = done));
+			return response;
+		};
+		$('[part=bell]').click();
+	}); $('[part=bell]').click()`)
+	s.tell("ann", "one")
+	p.awaitCount(1)
+	p.run(`release()`)
+	p.awaitTitles("")
+	p.awaitCount(1)
+}
