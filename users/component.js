@@ -280,15 +280,16 @@ class View {
 	// The panel opens towards the middle of the window, and stays inside it.
 	place() {
 		if (!this.open) return;
-		const gap = 8, bell = this.bell.getBoundingClientRect(), width = this.panel.offsetWidth;
+		const gap = 8, bell = this.bell.getBoundingClientRect(), {width} = this.panel.getBoundingClientRect();
+		const px = length => `${length / (this.panel.currentCSSZoom ?? 1)}px`;
 		const {clientWidth} = document.documentElement, above = bell.top > innerHeight / 2;
 		const left = bell.left > clientWidth / 2 ? bell.right - width : bell.left;
 		const offset = Math.max(above ? innerHeight - bell.top : bell.bottom, 0) + gap;
 		Object.assign(this.panel.style, {
-			left: `${Math.max(gap, Math.min(left, clientWidth - width - gap))}px`,
-			top: above ? 'auto' : `${offset}px`,
-			bottom: above ? `${offset}px` : 'auto',
-			maxHeight: `${innerHeight - offset - gap}px`,
+			left: px(Math.max(gap, Math.min(left, clientWidth - width - gap))),
+			top: above ? 'auto' : px(offset),
+			bottom: above ? px(offset) : 'auto',
+			maxHeight: px(innerHeight - offset - gap),
 		});
 	}
 

@@ -83,3 +83,12 @@ func TestInboxKeepsTheStreamsCountAfterASlowList(t *testing.T) {
 	p.awaitTitles("")
 	p.awaitCount(1)
 }
+
+func TestInboxPanelIgnoresThePagesTextStylesAndZoom(t *testing.T) {
+	tab := openTab(t)
+	p := visit(t, tab, serveInbox(t).url)
+	p.run(`Object.assign(document.body.style, {zoom: 1.5, textIndent: '-999px', letterSpacing: '4px'})`)
+	p.click(bell)
+	p.await(`(r => [r.left > innerWidth / 3, r.right <= innerWidth, r.bottom <= innerHeight])($('[part=panel]').getBoundingClientRect())`, "true,true,true")
+	p.await(`(s => [s.textIndent, s.letterSpacing, s.colorScheme, s.fontFamily])(getComputedStyle($('h2')))`, "0px,normal,light dark,Inter, sans-serif")
+}
