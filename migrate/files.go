@@ -29,6 +29,7 @@ func load(m *migrate.Migrator, schemaName string) error {
 	for _, migration := range m.Migrations {
 		migration.UpSQL = strings.ReplaceAll(migration.UpSQL, "\r\n", "\n")
 	}
+	m.Migrations[usersVersion-1].UpSQL += takeBackStep(schemaName)
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,8 +14,17 @@ import (
 
 // Grants returns the GRANT statements that let role use the schema without being able to alter it. They are needed when
 // the application and the migrations use different roles. Run them as the schema owner after every upgrade; they are
-// idempotent. An empty schemaName means "notifyq".
+// idempotent. A final REVOKE protects the functions that run as the owner, which a restore without privileges opens to
+// every role. An empty schemaName means "notifyq".
 func Grants(schemaName, role string) (string, error) {
+	sql, err := grantsSQL(schemaName, role)
+	if err != nil {
+		return "", err
+	}
+	return sql + revokePublicSQL(cmp.Or(schemaName, schema.Default)), nil
+}
+
+func grantsSQL(schemaName, role string) (string, error) {
 	opts, err := Options{Schema: schemaName}.withDefaults()
 	if err != nil {
 		return "", fmt.Errorf("migrate: %w", err)
@@ -56,7 +66,7 @@ func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 
 // grant runs the grants. The caller must hold the lock, because concurrent grants on one table fail.
 func grant(ctx context.Context, conn *pgx.Conn, opts Options) error {
-	sql, err := Grants(opts.Schema, opts.GrantTo)
+	sql, err := grantsSQL(opts.Schema, opts.GrantTo)
 	if err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ type Options struct {
 	// GrantTo is the application's role, if it differs from the migration role. Each call to Up grants it the
 	// privileges listed by Grants. The migration role must own the schema.
 	GrantTo string
-	// Logger records progress, lock waits and a warning if the schema is newer than this release. Nil disables logging.
+	// Logger records progress, lock waits, and warnings of a newer schema or of excess privileges. Nil disables logging.
 	Logger *slog.Logger
 }
 
@@ -110,6 +110,17 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 		return Result{}, err
 	}
 	defer disconnect(ctx, conn)
+	result, err := upgrade(ctx, conn, opts)
+	if err == nil {
+		err = revokePublic(ctx, conn, opts)
+	}
+	if err == nil {
+		err = warnOfCopied(ctx, conn, opts)
+	}
+	return result, err
+}
+
+func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) {
 	version, err := preflight(ctx, conn, opts)
 	if err != nil {
 		return Result{}, err

@@ -255,8 +255,8 @@ func TestSQLEndsWithTheGrantsAsComments(t *testing.T) {
 	require.NoError(t, err)
 	var printed strings.Builder
 	for line := range strings.Lines(sql) {
-		if rest, ok := strings.CutPrefix(line, "-- grant "); ok {
-			printed.WriteString("grant " + rest)
+		if strings.HasPrefix(line, "-- grant ") || strings.HasPrefix(line, "-- revoke ") {
+			printed.WriteString(strings.TrimPrefix(line, "-- "))
 		}
 	}
 	require.Equal(t, grants, printed.String())
