@@ -158,7 +158,7 @@ func (m *mailReport) statusReports(common notifyq.Report, n notice) (reports []n
 // recipientStatus converts the fields about one recipient, and what the notice says about it.
 func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []notifyq.Report {
 	original, final := statusAddress(group["original-recipient"]), statusAddress(group["final-recipient"])
-	f := bounce.Failure{Status: group["status"], Diagnostic: group["diagnostic-code"]}
+	f := bounce.Failure{Status: group["status"], Diagnostic: group["diagnostic-code"], Server: group["remote-mta"]}
 	if f.Diagnostic == "" && (f.Status == "" || f.Status == "5.0.0") { // Exim explains its own failures only in the notice
 		f.Diagnostic = listed.diagnostic
 	}

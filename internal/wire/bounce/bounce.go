@@ -41,7 +41,21 @@ const (
 		`command died|hop count)`
 )
 
+// providerReplies are how large mailbox providers and gateways reject a dead address. Their words or codes alone would prove nothing.
+var providerReplies = []string{
+	`5\.5\.0 requested action not taken: mailbox unavailable`,             // Outlook.com
+	`mailbox unavailable \((s2017062302|-?\d+:\d+:-?\d+)\)`,               // Outlook.com, without the code
+	`this mailbox is disabled \(554\.30\)`,                                // Yahoo and AOL
+	`delivery error: dd .*(is no longer valid|account has been disabled)`, // Yahoo
+	`blank mailhost - invalid address`,                                    // AT&T
+	`5\.7\.1 no such user!`,                                               // Yandex
+	`5\.7\.1 .*recipient address rejected: user unknown`,                  // SFR
+	`#5\.1\.0 address rejected`,                                           // Cisco Secure Email
+	`is not a registered gateway user`,
+}
+
 type patterns struct {
+	providerReply, gmxServer                                   *regexp.Regexp
 	enhancedCode, name, otherCause, unknownUser, unknownDomain *regexp.Regexp
 	// These count only against a stated hard bounce that has no evidence.
 	likelyOtherCause, refusal, recipient, blocklistURL *regexp.Regexp
@@ -51,6 +65,8 @@ type patterns struct {
 
 var compiled = sync.OnceValue(func() patterns {
 	return patterns{
+		providerReply: regexp.MustCompile(strings.Join(providerReplies, "|")),
+		gmxServer:     regexp.MustCompile(`(?i)\.(gmx\.(net|com)|web\.de)\.?($|\s)`),
 		// An RFC 3463 status code, but not part of an IP address.
 		enhancedCode: regexp.MustCompile(`(?:^|[^\w.])([245]\.[0-7]\.\d{1,3})\.?(?:$|[^\w.])`),
 		// An address, quoted user name, host, URL or closing phrase, whose words say nothing about the cause.
@@ -70,8 +86,8 @@ var compiled = sync.OnceValue(func() patterns {
 	}
 })
 
-// Failure is a mail server's reason for not delivering a message. Either field may be empty.
-type Failure struct{ Status, Diagnostic string }
+// Failure is a mail server's reason for not delivering a message. Any field may be empty.
+type Failure struct{ Status, Diagnostic, Server string }
 
 // text returns the diagnostic on one line, in lower case.
 func (f Failure) text() string {
@@ -104,10 +120,15 @@ func (f Failure) Hard(statedHard bool) bool {
 	switch {
 	case strings.HasPrefix(f.Status, "4"):
 		return false
-	case code == "5.4.1" && strings.Contains(words, "recipient address rejected: access denied"):
+	case code == "5.4.1" && (strings.Contains(words, "recipient address rejected: access denied") ||
+		strings.Contains(words, "all recipient addresses rejected : access denied")):
 		return true // how Microsoft 365 rejects an address that is not in the directory
 	case p.otherCause.MatchString(words):
 		return false
+	case p.providerReply.MatchString(text):
+		return true
+	case p.gmxServer.MatchString(f.Server) && strings.HasSuffix(text, "550 requested action not taken: mailbox unavailable"):
+		return true // GMX and WEB.DE add a line for every other cause
 	case code == "5.1.1", code == "5.1.6", code == "5.1.10",
 		code == "5.2.1" && (strings.Contains(words, "disabled") || strings.Contains(words, "inactive")):
 		return true

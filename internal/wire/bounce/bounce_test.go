@@ -111,3 +111,33 @@ func TestAStatedDeadAddressStaysHard(t *testing.T) {
 		assert.True(t, Failure{Diagnostic: diagnostic}.Hard(true), diagnostic)
 	}
 }
+
+func TestLargeProvidersDeadAddressesAreHard(t *testing.T) {
+	t.Parallel()
+	const unavailable = "Requested action not taken: mailbox unavailable"
+	for provider, diagnostic := range map[string]string{
+		"Outlook.com":          "550 5.5.0 " + unavailable + " (S2017062302). [AM4PEPF00027A66.eurprd04.prod.outlook.com 2026-01-05T10:11:12.131Z 08DC0D]",
+		"Outlook.com, relayed": "5.1.0 - Unknown address error 550-'5.5.0 " + unavailable + ".'",
+		"Hotmail":              "550 " + unavailable + " (-1234:3450:-2147467259)",
+		"Microsoft 365":        "550 5.4.1 All recipient addresses rejected : Access denied",
+		"Gmail":                "550-5.1.1 The email account that you tried to reach does not exist.",
+		"iCloud":               "550 5.1.1 <ann@example.com>: inactive email address",
+		"Yahoo":                "552 1 Requested mail action aborted, mailbox not found",
+		"Yahoo, disabled":      "554 30 Sorry, your message to ann@example.com cannot be delivered. This mailbox is disabled (554.30).",
+		"Yahoo, closed":        "554 delivery error: dd ann@example.com is no longer valid. [-20]",
+		"AT&T":                 "550 5.2.1 <ann@example.com>... blank mailhost - invalid address, relay=[192.0.2.1]",
+		"Yandex":               "550 5.7.1 No such user!",
+		"SFR":                  "550 5.7.1 <ann@example.com>: Recipient address rejected: User unknown",
+		"QQ":                   "550 Mailbox not found.",
+		"GoDaddy":              "550 Recipient not found",
+		"Mimecast":             "550 Invalid Recipient - https://community.mimecast.com/docs/DOC-1369#550",
+		"Cisco":                "550 #5.1.0 Address rejected.",
+	} {
+		assert.True(t, Failure{Diagnostic: "smtp; " + diagnostic}.Hard(false), provider)
+		assert.False(t, Failure{Status: "4.0.0", Diagnostic: diagnostic}.Hard(false), provider)
+	}
+	assert.False(t, Failure{Diagnostic: "550 5.5.0 " + unavailable + ": your IP is on a block list"}.Hard(false))
+	assert.True(t, Failure{Diagnostic: "550 " + unavailable, Server: "dns; mx00.emig.gmx.net"}.Hard(false))
+	assert.False(t, Failure{Diagnostic: "550-" + unavailable, Server: "dns; mx00.emig.gmx.net"}.Hard(false), "the relay cut off the cause")
+	assert.False(t, Failure{Diagnostic: "550 " + unavailable, Server: "dns; mx.example.com"}.Hard(false))
+}
