@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
@@ -40,6 +41,9 @@ type Config struct {
 	Retention time.Duration
 	// Origins lists up to 100 other sites, such as "https://app.example.com", whose scripts may call [Client.Handler]. "*" allows all.
 	Origins []string
+	// TokenKeys keeps a copy of the database from creating valid tokens. Each of up to 16 keys is 32 random bytes in base64. The first
+	// signs the result of [Client.Token], and all are accepted. Links do not depend on them.
+	TokenKeys []string
 	// ShowKeys lets users of [Client.Handler] see their items' keys and groups, and select items by them. Set it only if those
 	// reveal nothing that is private.
 	ShowKeys bool
@@ -59,6 +63,8 @@ type Client struct {
 	cfg     Config
 	prefix  string // the quoted schema and a dot
 	streams *hub
+
+	tokenKeys *keyring.Ring // nil without Config.TokenKeys
 
 	channels []notifyq.Channel // that have a provider in some process; known only after Open
 	logged   *loggedWarnings
@@ -92,14 +98,18 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	if err := cfg.checkHandler(); err != nil {
 		return nil, err
 	}
+	tokenKeys, err := keyring.Parse(cfg.TokenKeys)
+	if err != nil {
+		return nil, invalid("TokenKeys", err.Error())
+	}
 	parts := core.Of(queue)
 	if parts.Scoped {
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
 	}
 	c := &Client{
 		pool: pool, root: queue, queue: queue.ForTenant(""), core: parts, cfg: cfg, prefix: schema.Quote(parts.Store.Schema()) + ".",
-		sweptAt: new(atomic.Pointer[time.Time]),
-		logged:  new(loggedWarnings), streams: newHub(), inboxCaps: new(inboxCaps),
+		sweptAt: new(atomic.Pointer[time.Time]), tokenKeys: tokenKeys,
+		logged: new(loggedWarnings), streams: newHub(), inboxCaps: new(inboxCaps),
 	}
 	if cfg.Templates != nil {
 		parts.MissingFiles.Store(new(c.missingFiles))

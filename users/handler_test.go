@@ -45,6 +45,42 @@ func TestATokenOpensOnlyItsUsersInbox(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, s.do("GET "+s.link(), "").Code)
 }
 
+func TestTokenKeysSeparateCopiesAndSpareLinks(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email})
+	link, unkeyed := s.link(), s.token("ann")
+	use := func(letters ...string) (token string) {
+		cfg := Config{URL: siteURL}
+		for _, letter := range letters {
+			cfg.TokenKeys = append(cfg.TokenKeys, strings.Repeat(letter, 43))
+		}
+		c, err := New(s.db.Pool, s.root, cfg)
+		require.NoError(t, err)
+		s.Client, s.handler = c.ForTenant("acme"), c.Handler()
+		require.Equal(t, link, s.link())
+		require.Equal(t, http.StatusOK, s.do("GET "+link, "").Code)
+		return s.token("ann")
+	}
+	opens := func(tokens ...string) (all []bool) {
+		for _, token := range tokens {
+			all = append(all, s.call(token, "GET /me/inbox", "").Code == http.StatusOK)
+		}
+		return all
+	}
+	staging, old := use("s"), use("A")
+	require.Equal(t, []bool{false, false, true}, opens(unkeyed, staging, old))
+	rotated := use("E", "A")
+	require.Equal(t, []bool{false, true, true}, opens(staging, old, rotated))
+	use("E")
+	require.Equal(t, []bool{false, true}, opens(old, rotated))
+	use()
+	require.Equal(t, []bool{false, true}, opens(staging, unkeyed))
+
+	_, err := New(s.db.Pool, s.root, Config{TokenKeys: []string{"hunter2"}})
+	require.ErrorContains(t, err, "TokenKeys")
+	require.NotContains(t, err.Error(), "hunter2")
+}
+
 func TestInvalidCredentialsAreRefusedAndNeverLogged(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Via{Channel: email})

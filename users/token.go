@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
+	"slices"
 	"strings"
 	"time"
 
@@ -126,13 +127,21 @@ func (c *Client) readUser(ctx context.Context, what, id string, do func(q store.
 	})
 }
 
+// accepts checks a signature. Only tokens depend on Config.TokenKeys, because links must outlive every key.
+func (c *Client) accepts(cr credential, u signer) bool {
+	if cr.signed[0] != kindToken {
+		return cr.signedBy(u)
+	}
+	return slices.ContainsFunc(c.tokenKeys.Derive(u.secret), func(key []byte) bool { return cr.signedBy(signer{secret: key}) })
+}
+
 // verify returns the user who signed cr, or ErrNotFound.
 func (c *Client) verify(ctx context.Context, cr credential) (u signer, err error) {
 	err = c.read(ctx, "verify credential", func(q store.Querier) (err error) {
 		u, err = c.findSigner(ctx, q, signerByRefSQL, cr.ref())
 		return err
 	})
-	if err == nil && (!cr.signedBy(u) || c.scoped && c.tenant != u.tenant) {
+	if err == nil && (!c.accepts(cr, u) || c.scoped && c.tenant != u.tenant) {
 		err = notifyq.ErrNotFound
 	}
 	return u, err
@@ -146,6 +155,7 @@ func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (
 		return "", invalid("Lifetime", "must be from one second to 24 hours")
 	}
 	err = c.readUser(ctx, "create token", id, func(_ store.Querier, u signer) error {
+		u.secret = c.tokenKeys.Derive(u.secret)[0]
 		token = u.token(time.Now().Add(lifetime))
 		return nil
 	})

@@ -1,9 +1,11 @@
-// Package keyring encrypts small secrets with AES-256-GCM under keys that can be rotated.
+// Package keyring encrypts small secrets with AES-256-GCM, and derives signing keys, under keys that can be rotated.
 package keyring
 
 import (
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -24,6 +26,7 @@ var ErrNoKey = errors.New("none of the encryption keys can decrypt the value")
 // Ring encrypts with its newest key and decrypts with any key. It is safe for concurrent use.
 type Ring struct {
 	keys    []cipher.AEAD
+	raw     []string
 	setting func() registration.Setting
 }
 
@@ -63,7 +66,7 @@ func Parse(keys []string) (*Ring, error) {
 			return nil, err
 		}
 	}
-	r.setting = registration.Secret(settingKey, decoded...)
+	r.raw, r.setting = decoded, registration.Secret(settingKey, decoded...)
 	return r, nil
 }
 
@@ -83,4 +86,17 @@ func (r *Ring) Open(sealed []byte, context string) (plaintext []byte, stale bool
 		}
 	}
 	return nil, false, ErrNoKey
+}
+
+// Derive combines a stored secret with each key, newest first. A nil ring returns the secret itself.
+func (r *Ring) Derive(stored []byte) (derived [][]byte) {
+	if r == nil {
+		return [][]byte{stored}
+	}
+	for _, key := range r.raw {
+		mac := hmac.New(sha256.New, []byte(key))
+		mac.Write(stored)
+		derived = append(derived, mac.Sum(nil))
+	}
+	return derived
 }
