@@ -40,12 +40,22 @@ type Health struct {
 	// CheckedAt is when the checks started, on the database's clock. No figure in the report is older.
 	CheckedAt time.Time
 	Problems  []Problem // most severe first
+	// Reminders do not affect Level. They are omitted if a check did not complete.
+	Reminders []Reminder
 	// Unchecked names the checks that did not complete: "database", "workers", "holds", "failures", "redrives",
 	// "events", "channels", "leases" or "deliveries".
 	Unchecked []string
 	// Channels is empty if Unchecked contains "channels". A tenant gets the channels on which it has pending jobs, with
 	// only Channel, PausedAt, PausedWith, Due, Lag and ReadyLag set.
 	Channels []ChannelState
+}
+
+// Reminder is a task that is not urgent yet.
+type Reminder struct {
+	// Code is "key_expiring" for an API key that expires within 14 days, or "no_retention" for a large history that no worker deletes.
+	// Later releases may add codes.
+	Code     string
+	Text, Do string // as in Problem
 }
 
 // Problem is a condition that needs attention.
@@ -168,6 +178,9 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	h := Health{Level: HealthLevel(report.Level), CheckedAt: utc(report.CheckedAt), Unchecked: report.Unchecked}
 	if report.Channels != nil {
 		h.Channels = channelStates(report.Channels)
+	}
+	for _, r := range report.Reminders {
+		h.Reminders = append(h.Reminders, Reminder(r))
 	}
 	for _, p := range report.Problems {
 		h.Problems = append(h.Problems, Problem{

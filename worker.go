@@ -119,6 +119,9 @@ func (w *Worker) Run(ctx context.Context) error {
 		}
 		return err
 	}
+	if w.cfg.AuditRetention != 0 && w.store.AuditIsProtected(ctx, own) {
+		return invalid("AuditRetention", "needs a privilege; as the schema's owner, run: grant delete on "+w.store.Schema()+".operations to <the worker's role>")
+	}
 	w.detectEngine(ctx, own)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -317,6 +320,9 @@ func (w *Worker) settings() []registration.Setting {
 		all = append(all, registration.New(registration.Key{Name: "RETENTION_DAYS", Field: "Retention"}, cfg.Retention),
 			registration.New(registration.Key{Name: "ARCHIVE_DIR", Field: "Archive"}, cfg.Archive != nil))
 	}
+	if cfg.AuditRetention != 0 {
+		all = append(all, registration.New(registration.Key{Name: "AUDIT_RETENTION_DAYS", Field: "AuditRetention"}, cfg.AuditRetention))
+	}
 	if w.relay != nil {
 		all = append(all, w.relay.settings()...)
 	}
@@ -367,6 +373,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 		Concurrency: w.cfg.Concurrency, BatchSize: w.cfg.BatchSize, MaxBatchSize: w.cfg.batchMost, LowShare: w.cfg.LowPriorityShare,
 		PollInterval: w.cfg.PollInterval, Lease: w.cfg.Lease, RecoveryInterval: w.cfg.RecoveryInterval,
 		ShutdownTimeout: w.cfg.ShutdownTimeout, Retention: w.cfg.Retention, EventRetention: w.cfg.EventRetention,
+		AuditRetention:  w.cfg.AuditRetention,
 		ParkedRetention: w.cfg.ParkedRetention,
 		Events:          w.cfg.RecordEvents, Deliver: w.deliver, DeliverBatch: w.deliverBatch, Decide: w.retry, Limits: newLimits(w.cfg.RateLimits),
 		HighSlot: !w.cfg.DisableHighPrioritySlot, KeepPrefetched: test.KeepPrefetched, QuickHook: test.QuickHook,

@@ -166,6 +166,9 @@ type WorkerConfig struct {
 	// ParkedRetention is how long parked events are kept, including those of a disabled endpoint, at least 1 min. A
 	// deleted event cannot be redriven. The default, 0, keeps them forever.
 	ParkedRetention time.Duration
+	// AuditRetention is how long audit entries are kept, at least 24 h. Zero keeps them forever. Run then requires the DELETE
+	// privilege on the table operations, which migrate.Grants does not include.
+	AuditRetention time.Duration
 	// Settings adds to the configuration that [Client.Health] compares between processes. Use it for what is hidden inside a
 	// Provider or a function, such as allowed senders or the table behind Route.ForTenant.
 	Settings []Setting
@@ -326,6 +329,8 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("Archive", "must not be set without a Retention")
 	case cfg.EventRetention != 0 && cfg.EventRetention < time.Minute:
 		return invalid("EventRetention", "must be 0 or at least 1m")
+	case cfg.AuditRetention != 0 && cfg.AuditRetention < 24*time.Hour:
+		return invalid("AuditRetention", "must be 0 or at least 24h")
 	case cfg.ParkedRetention != 0 && cfg.ParkedRetention < time.Minute:
 		return invalid("ParkedRetention", "must be 0 or at least 1m")
 	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:

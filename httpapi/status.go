@@ -57,6 +57,9 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 		Level: string(h.Level), CheckedAt: api.At(h.CheckedAt), Unchecked: append([]string{}, h.Unchecked...),
 		Problems: make([]api.QueueProblem, len(h.Problems)), Channels: newChannelStateBodies(h.Channels),
 	}
+	for _, r := range h.Reminders {
+		body.Reminders = append(body.Reminders, api.Reminder{Code: r.Code, Text: r.Text, Do: r.Do})
+	}
 	for i := range h.Problems {
 		p := &h.Problems[i]
 		body.Problems[i] = api.QueueProblem{

@@ -34,7 +34,7 @@ func (s *snapshot) report() Health {
 		problems = problemsForTenant(problems)
 	}
 	slices.SortStableFunc(problems, func(a, b Problem) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
-	h := Health{Level: LevelOK, CheckedAt: s.now, Problems: problems, Unchecked: s.unchecked, Channels: s.channels}
+	h := Health{Level: LevelOK, CheckedAt: s.now, Problems: problems, Reminders: s.reminders(), Unchecked: s.unchecked, Channels: s.channels}
 	if len(problems) > 0 {
 		h.Level = problems[0].Level
 	}

@@ -12,6 +12,7 @@ type Health struct {
 	Level     Level
 	CheckedAt time.Time
 	Problems  []Problem
+	Reminders []Reminder
 	Unchecked []string
 	Channels  []Channel
 }

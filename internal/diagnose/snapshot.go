@@ -33,6 +33,9 @@ type HealthParams struct {
 // Health checks the queue. If no check completes, it returns an error together with a report that says so.
 func (r Reader) Health(ctx context.Context, p HealthParams) (Health, error) {
 	s, err := r.snapshot(ctx, p)
+	if len(s.unchecked) == 0 {
+		s.upkeep, _ = r.Store.Upkeep(ctx, r.Pool, r.Tenant, keyNotice, maxKeyReminders) // reminders never change the level
+	}
 	return s.report(), err
 }
 
@@ -44,6 +47,7 @@ type snapshot struct {
 	unchecked []string
 	err       error // of the first unchecked part
 
+	upkeep    store.Upkeep
 	database  store.Writability
 	workers   []store.KnownWorker
 	rules     store.Rules

@@ -111,6 +111,7 @@ type Config struct {
 	ShutdownTimeout  time.Duration
 	Retention        time.Duration // 0 keeps finished jobs
 	EventRetention   time.Duration // 0 keeps published events
+	AuditRetention   time.Duration // 0 keeps audit entries
 	ParkedRetention  time.Duration // 0 keeps parked events
 	Events           bool          // written into the outbox
 

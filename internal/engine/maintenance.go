@@ -29,7 +29,7 @@ func (e *Engine) maintain(ctx context.Context) {
 		OutageDelay: e.outageDelay, Changed: e.applyMaintenance, NewRedrive: e.newRedrive, NewSweep: e.newSweep, UsageRead: e.usageRead,
 	}
 	keep := retention.Policy{
-		Jobs: e.cfg.Retention, Events: e.cfg.EventRetention, ParkedEvents: e.cfg.ParkedRetention,
+		Jobs: e.cfg.Retention, Events: e.cfg.EventRetention, ParkedEvents: e.cfg.ParkedRetention, Audit: e.cfg.AuditRetention,
 		Reservations: 2 * e.longestWindow(), Archive: e.cfg.Archive, ArchiveCall: e.archiveCall,
 	}
 	tasks := append(queue.Tasks(), keep.Tasks(db)...)

@@ -157,6 +157,10 @@ func (p *planTables) maintenancePlans() map[string]planned {
 			sql: p.store.sql(pruneParkedSQL), args: from,
 			reads: []string{"outbox_events_parked", "outbox_events_pkey"}, bounds: bounds("outbox_events_parked", "id > "),
 		},
+		"prune audit entries": {
+			sql: p.store.sql(pruneAuditSQL), args: from,
+			reads: []string{"operations_pkey", "channel_states_pkey"}, bounds: bounds("operations_pkey", "id > "),
+		},
 		"take old jobs": {
 			sql: p.store.sql(takeOldSQL), args: from,
 			reads:  []string{"finished_jobs_pkey", "notifications_digested", "notification_outcomes_pkey", "notifications_pkey", "notification_queue_pkey"},

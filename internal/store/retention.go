@@ -302,6 +302,36 @@ func (s *Store) PruneRedrives(ctx context.Context, pool *pgxpool.Pool, after uui
 	return s.prune(ctx, pool, s.sql(pruneRedrivesSQL), after, keep, limit)
 }
 
+// The cursor holds an entry's ID in its last eight bytes; see operationID. Entries that are still read stay: the declarations of
+// package users, the reason of a current pause, and the pace of a redrive. Skipping locked rows would need the UPDATE privilege.
+var pruneAuditSQL = register(`
+with walk as materialized (
+    select o.id, greatest(o.at, o.paced_until) < statement_timestamp() - $2::bigint * interval '1 microsecond' and o.actor <> 'users.Open'
+           and not exists (select from @channel_states c
+                            where c.channel = o.channel and o.what = 'pause' and c.paused_at is not null offset 0) as old
+      from @operations o
+     where o.id > ('x' || right(replace($1::uuid::text, '-', ''), 16))::bit(64)::bigint
+       and o.id < ((extract(epoch from statement_timestamp()) * 1000000)::bigint - $2::bigint) << 11
+     order by o.id
+     limit $3
+), gone as (
+    delete from @operations o using walk where walk.old and o.id = any(array[walk.id]) returning o.id
+)
+select (select count(*) from walk), (select count(*) from gone), (select lpad(to_hex(max(id)), 32, '0')::uuid from walk)`)
+
+// PruneAudit deletes audit entries that are older than keep.
+func (s *Store) PruneAudit(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+	return s.prune(ctx, pool, s.sql(pruneAuditSQL), after, keep, limit)
+}
+
+// AuditIsProtected reports whether the role is known to lack the privilege for PruneAudit.
+func (s *Store) AuditIsProtected(ctx context.Context, pool *pgxpool.Pool) bool {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	_, err := s.PruneAudit(ctx, pool, uuid.Nil, 0, 0)
+	return Code(err) == "42501"
+}
+
 // PruneEvents deletes events published more than keep ago. It never deletes unpublished events.
 func (s *Store) PruneEvents(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneEventsSQL), after, keep, limit)

@@ -36,7 +36,10 @@ func TestGrantsAreExactlyWhatStatementsNeed(t *testing.T) {
 	require.NoError(t, err)
 	conn := connectAs(t, db, role)
 	params := prepareAll(t, conn, statements)
-	require.Empty(t, denied(t, conn, params))
+	optIn := fmt.Sprint(int(pruneAuditSQL))
+	require.Equal(t, []string{optIn}, denied(t, conn, params), "only audit retention needs a grant of its own")
+	delete(params, optIn)
+	delete(statements, optIn)
 
 	alter := func(format, right string) {
 		_, err := db.Pool.Exec(t.Context(), fmt.Sprintf(format, right, role))

@@ -84,6 +84,7 @@ func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 		Retry:           notifyq.RetryPolicy{BaseDelay: s.BaseRetryDelay, MaxDelay: s.MaxRetryDelay, GiveUpAfter: s.GiveUpAfter},
 		Retention:       time.Duration(s.RetentionDays) * day,
 		EventRetention:  time.Duration(s.EventRetentionDays) * day,
+		AuditRetention:  time.Duration(s.AuditRetentionDays) * day,
 		ParkedRetention: time.Duration(s.ParkedEventRetentionDays) * day,
 	}
 	if s.PublicURL != "" {

@@ -102,6 +102,11 @@ func (s *session) check(ctx context.Context, args []string, l *thresholds) error
 		}
 	}
 	v.Text = cmp.Or(strings.Join(texts, "; "), count(len(h.Channels), "channel")+", "+summary)
+	for _, r := range h.Reminders {
+		if _, ignored := l.levels[r.Code]; !ignored {
+			v.Text += "; " + strings.TrimSuffix(r.Text, ".")
+		}
+	}
 	for i := range h.Channels {
 		v.performance += l.performance(&h.Channels[i])
 	}

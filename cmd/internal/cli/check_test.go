@@ -11,6 +11,7 @@ func TestCheckPrintsOneLineForMonitoring(t *testing.T) {
 	const (
 		sms = `{"channels":[{"channel":"SMS","due":7,"waitSeconds":720.5}],
 			"problems":[{"code":"channel_paused","level":"warning","text":"SMS was paused: a|b.","since":"2026-01-02T03:14:00Z"}]}`
+		reminded   = `{"channels":[],"problems":[],"reminders":[{"code":"key_expiring","text":"API key ann expires."}]}`
 		incomplete = `{"channels":[],"problems":[{"code":"unchecked","level":"unknown","text":"A."},{"code":"circuit_open","level":"warning","text":"B."}]}`
 	)
 	for _, c := range []struct {
@@ -20,6 +21,8 @@ func TestCheckPrintsOneLineForMonitoring(t *testing.T) {
 		want   string
 	}{
 		{healthy, nil, 0, "NOTIFYQ OK - 0 channels, no problems\n"},
+		{reminded, nil, 0, "NOTIFYQ OK - 0 channels, no problems; API key ann expires\n"},
+		{reminded, []string{"-ignore", "key_expiring"}, 0, "NOTIFYQ OK - 0 channels, no problems\n"},
 		{incomplete, nil, 3, "NOTIFYQ UNKNOWN - A; B\n"},
 		{incomplete, []string{"-provider", "critical"}, 2, "NOTIFYQ CRITICAL - A; B\n"},
 		{incomplete, []string{"-ignore", "jobs_failed, circuit_open"}, 3, "NOTIFYQ UNKNOWN - A\n"},

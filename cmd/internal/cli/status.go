@@ -213,6 +213,7 @@ const maxListed = 3
 // health is the response of GET /status.
 type health struct {
 	Problems  []problem
+	Reminders []api.Reminder
 	Unchecked []string
 	Channels  []api.ChannelState
 }
@@ -264,6 +265,10 @@ func (s *screen) printProblems(h *health, recent []redrive) {
 	}
 	if omitted > 0 {
 		s.println("More failure groups are not shown. To list them: notifyq failures")
+	}
+	for _, r := range h.Reminders {
+		s.headline(yellow, "REMINDER", ": "+r.Text)
+		s.println("  " + r.Do)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/keyring"
 )
 
 // Compared returns the settings that the health report compares between processes, in addition to those that the library
@@ -23,6 +24,10 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 	}
 	if s.Users && role == RoleWorker {
 		all = append(all, notifyq.Setting{Name: "USERS_RETENTION_DAYS", Value: strconv.Itoa(s.UsersRetentionDays)})
+	}
+	if s.Users && role == RoleAPI {
+		keys, _ := keyring.Parse(s.UsersTokenKeys) // validated when they were read
+		all = append(all, notifyq.Setting{Name: "USERS_TOKEN_KEYS", Value: commas(slices.Sorted(slices.Values(keys.Setting().Fingerprints)))})
 	}
 	for _, channel := range slices.Compact(slices.Sorted(slices.Values(s.Channels))) {
 		if role == RoleWorker && len(s.FailoverOf(channel)) == 0 {

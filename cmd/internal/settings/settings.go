@@ -49,6 +49,7 @@ type Settings struct {
 	Users              bool
 	UsersRetentionDays int
 	UsersOrigins       []string
+	UsersTokenKeys     []string
 	UsersShowKeys      bool
 
 	APIMemoryMB       int
@@ -128,6 +129,7 @@ type Settings struct {
 	ArchiveDir               string
 	EventRetentionDays       int // 0 keeps
 	ParkedEventRetentionDays int // 0 keeps
+	AuditRetentionDays       int // 0 keeps
 
 	// Warnings lists ignored environment variables, such as mistyped settings.
 	Warnings []string

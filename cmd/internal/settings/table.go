@@ -241,6 +241,8 @@ func retentionRows(s *Settings) []setting {
 			"days until published events are deleted; 0 keeps them forever"),
 		row("PARKED_EVENT_RETENTION_DAYS", "0", whole(&s.ParkedEventRetentionDays, 0, maxKeepDays),
 			"days until parked events are deleted, including events for a disabled endpoint; 0 keeps them forever"),
+		row("AUDIT_RETENTION_DAYS", "0", whole(&s.AuditRetentionDays, 0, maxKeepDays),
+			"days until audit entries are deleted, which needs the DELETE privilege on operations; 0 keeps them forever"),
 	)
 }
 

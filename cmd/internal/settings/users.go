@@ -15,6 +15,8 @@ func userRows(s *Settings) []setting {
 			"days for which inbox items are kept and repeated notices are recognized").readBy(RoleWorker),
 		row("USERS_ALLOWED_ORIGINS", "", origins(&s.UsersOrigins),
 			"origins of the web pages that may call /me/ with a user's token; * allows all").readBy(RoleAPI),
+		row("USERS_TOKEN_KEYS", "", encryptionKeys(&s.UsersTokenKeys),
+			"keys for users' tokens, so that a copy of the database cannot create them; the first signs, and all are accepted").keptSecret().readBy(RoleAPI),
 		row("USERS_SHOW_KEYS", "false", boolean(&s.UsersShowKeys),
 			"let /me/ show the keys and groups of inbox items, and select items by them").readBy(RoleAPI),
 	)
@@ -45,7 +47,7 @@ func (s Settings) readForUsers(name string) bool { return s.Users && name == "RE
 func (c *checker) checkUsers() {
 	s := c.s
 	if !s.Users && c.whole("USERS") {
-		for _, name := range []string{"USERS_RETENTION_DAYS", "USERS_ALLOWED_ORIGINS", "USERS_SHOW_KEYS"} {
+		for _, name := range []string{"USERS_RETENTION_DAYS", "USERS_ALLOWED_ORIGINS", "USERS_SHOW_KEYS", "USERS_TOKEN_KEYS"} {
 			if c.given[name] != "" {
 				s.Warnings = append(s.Warnings, name+" is ignored because USERS is not true")
 			}

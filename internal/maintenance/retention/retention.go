@@ -23,7 +23,7 @@ const (
 
 // Policy is how long each kind of row is kept. Zero keeps it forever.
 type Policy struct {
-	Jobs, Events, ParkedEvents, Reservations time.Duration
+	Jobs, Events, ParkedEvents, Reservations, Audit time.Duration
 	// Archive, if set, receives jobs in the transaction that deletes them, which runs under ArchiveCall.
 	Archive     func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
 	ArchiveCall maintenance.Call
@@ -46,6 +46,7 @@ func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 		{db: db, table: "events", keep: p.Events, prune: db.Store.PruneEvents},
 		{db: db, table: "own events", keep: p.Events, prune: byTime(db.Store.PruneOwnEvents)},
 		{db: db, table: "parked events", keep: p.ParkedEvents, prune: db.Store.PruneParked},
+		{db: db, table: "audit entries", keep: p.Audit, prune: db.Store.PruneAudit},
 	} {
 		if s.keep > 0 {
 			tasks = append(tasks, maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step})

@@ -346,6 +346,7 @@ func TestWorkerRejectsInvalidConfig(t *testing.T) {
 		"RateLimits[0].Max": func(c *notifyq.WorkerConfig) { c.RateLimits = []notifyq.RateLimit{{Window: time.Minute}} },
 		"LowPriorityShare":  func(c *notifyq.WorkerConfig) { c.LowPriorityShare = 0.91 },
 		"Retention":         func(c *notifyq.WorkerConfig) { c.Retention = time.Second },
+		"AuditRetention":    func(c *notifyq.WorkerConfig) { c.AuditRetention = time.Hour },
 		"ParkedRetention":   func(c *notifyq.WorkerConfig) { c.ParkedRetention = time.Second },
 		"Archive":           func(c *notifyq.WorkerConfig) { c.Archive = notifyq.JSONLines(io.Discard) },
 		"EventRetention":    func(c *notifyq.WorkerConfig) { c.EventRetention = time.Second },

@@ -6,8 +6,17 @@ type QueueStatus struct {
 	Level     string         `json:"level" enum:"ok,warning,unknown,critical" doc:"The level of the most severe problem"`
 	CheckedAt Time           `json:"checkedAt" doc:"When the checks started. No figure in the response is older"`
 	Problems  []QueueProblem `json:"problems" nullable:"false" doc:"Most severe first"`
+	Reminders []Reminder     `json:"reminders,omitempty" nullable:"false" doc:"Tasks that are not urgent yet. They do not affect the level"`
 	Unchecked []string       `json:"unchecked" nullable:"false" doc:"The checks that failed or timed out"`
 	Channels  []ChannelState `json:"channels" nullable:"false" doc:"For a key restricted to a tenant, only pauses and the tenant's own backlog are reported"`
+}
+
+// Reminder is a task in the health report that is not urgent yet.
+type Reminder struct {
+	_    struct{} `additionalProperties:"true"`
+	Code string   `json:"code" example:"key_expiring" doc:"Machine-readable kind. Future versions may add codes"`
+	Text string   `json:"text" doc:"Human-readable description"`
+	Do   string   `json:"do" doc:"Suggested action"`
 }
 
 // QueueProblem is one problem in the health report.

@@ -1,0 +1,54 @@
+package diagnose
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+const (
+	keyNotice       = 14 * 24 * time.Hour
+	maxKeyReminders = 20
+	largeHistory    = 1_000_000 // rows
+)
+
+// Reminder is a task that is not urgent yet. The fields are documented on notifyq.Reminder.
+type Reminder struct{ Code, Text, Do string }
+
+func (s *snapshot) reminders() (all []Reminder) {
+	for _, k := range s.upkeep.ExpiringKeys {
+		expires := " expires at " + k.ExpiresAt.UTC().Format("2006-01-02 15:04 MST") + "."
+		r := Reminder{"key_expiring", "API key " + k.Name + expires, "Replace it with: notifyq-api keys rotate " + k.Name}
+		if s.tenant != nil { // a key's name is an actor, which tenants do not see
+			r.Text, r.Do = "One of your API keys"+expires, contactOperator.Do
+		}
+		all = append(all, r)
+	}
+	if !slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Role == store.RoleWorker }) {
+		return all // the retention periods are unknown, as they always are to a tenant
+	}
+	for _, history := range []struct {
+		rows                 int
+		what, setting, field string
+	}{
+		{s.upkeep.Jobs, "finished jobs", "RETENTION_DAYS", "Retention"},
+		{s.upkeep.Events, "events", "EVENT_RETENTION_DAYS", "EventRetention"},
+		{s.upkeep.AuditEntries, "audit entries", "AUDIT_RETENTION_DAYS", "AuditRetention"},
+	} {
+		mayDelete := func(p store.Process) bool { return p.Settings == nil || registers(p, history.setting) }
+		if history.rows >= largeHistory && !slices.ContainsFunc(s.processes, mayDelete) {
+			all = append(all, Reminder{
+				"no_retention", fmt.Sprintf("About %.1f million %s are stored, and no worker deletes them.", float64(history.rows)/1e6, history.what),
+				"Set " + history.setting + " (" + history.field + " in Go).",
+			})
+		}
+	}
+	return all
+}
+
+func registers(p store.Process, name string) bool {
+	return slices.ContainsFunc(p.Settings, func(s registration.Setting) bool { return s.Name == name })
+}

@@ -1,0 +1,48 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// Upkeep is the input to the health report's reminders.
+type Upkeep struct {
+	Jobs, Events, AuditEntries int      // the planner's estimates
+	ExpiringKeys               []APIKey // with only Name, Tenant and ExpiresAt
+}
+
+var upkeepSQL = register(`
+select (select c.reltuples::bigint from pg_catalog.pg_class c where c.oid = '@notification_outcomes'::regclass),
+       (select c.reltuples::bigint from pg_catalog.pg_class c where c.oid = '@outbox_events'::regclass),
+       (select c.reltuples::bigint from pg_catalog.pg_class c where c.oid = '@operations'::regclass),
+       has_table_privilege('@api_keys', 'select')`)
+
+// A replaced key is meant to expire.
+var expiringKeysSQL = register(`
+select k.name, k.tenant, k.expires_at from @api_keys k
+ where k.replaced_at is null and k.revoked_at is null and ($1::text is null or k.tenant = $1 and k.tenant <> '*')
+   and k.expires_at > statement_timestamp() and k.expires_at < statement_timestamp() + $2::bigint * interval '1 microsecond'
+ order by k.tenant <> '*', k.expires_at, k.name limit $3`)
+
+// Upkeep returns the sizes of the history, and up to limit API keys that expire soon, if the role may read keys.
+func (s *Store) Upkeep(ctx context.Context, pool *pgxpool.Pool, tenant *string, within time.Duration, limit int) (u Upkeep, err error) {
+	var readsKeys bool
+	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+		b.Queue(s.sql(upkeepSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&u.Jobs, &u.Events, &u.AuditEntries, &readsKeys) })
+	})
+	if err != nil || !readsKeys {
+		return u, err
+	}
+	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+		each(b, s.sql(expiringKeysSQL), []any{tenant, micros(within), limit}, func(row pgx.CollectableRow) error {
+			var k APIKey
+			err := row.Scan(&k.Name, &k.Tenant, timeScanner{&k.ExpiresAt})
+			u.ExpiringKeys = append(u.ExpiringKeys, k)
+			return err
+		})
+	})
+	return u, err
+}
