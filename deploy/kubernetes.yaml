@@ -94,10 +94,15 @@ spec:
               valueFrom: {secretKeyRef: {name: notifyq-api, key: keys}}
             - {name: HOST, value: 0.0.0.0}
             - {name: PORT, value: "3000"}
+            - {name: METRICS_PORT, value: "9090"} # /metrics needs no key, so the Service does not expose it
             - {name: DOCS, value: "false"}
+            # A restore replays these events. With USERS=true, also set USERS_TOKEN_KEYS from a secret.
+            - {name: REPORT_EVENTS, value: "true"}
+            - {name: RESTORE_EVENTS, value: "true"}
             - {name: GOMEMLIMIT, value: 450MiB} # slightly below the container's memory limit
           ports:
             - {name: http, containerPort: 3000}
+            - {name: metrics, containerPort: 9090}
           # Liveness ignores the database, because a restart does not fix a database outage.
           livenessProbe:
             httpGet: {path: /livez, port: http}
@@ -178,8 +183,13 @@ spec:
               valueFrom: {secretKeyRef: {name: notifyq-worker, key: webhook-url}}
             - name: WEBHOOK_SECRET
               valueFrom: {secretKeyRef: {name: notifyq-worker, key: webhook-secret}}
+            - {name: REQUEST_EVENTS, value: "true"} # for restores
+            # Only these recipients get messages. Put your own domain here, and remove this line only in production.
+            - {name: ALLOWED_RECIPIENTS, value: "@shop.example"}
+            - {name: PROVIDER_SMS_ALLOWED_RECIPIENTS, value: "+44,+49"} # the countries that you serve
             - {name: RETENTION_DAYS, value: "90"}
             - {name: EVENT_RETENTION_DAYS, value: "30"}
+            - {name: PARKED_EVENT_RETENTION_DAYS, value: "90"}
             - {name: GOMEMLIMIT, value: 230MiB}
           ports:
             - {name: http, containerPort: 3000}
@@ -207,8 +217,7 @@ spec:
         - name: ca
           configMap: {name: notifyq-ca}
 ---
-# Workers need no Service. At an ingress, expose only the routes that clients need: /metrics, the health checks and
-# /docs are unauthenticated.
+# Workers need no Service. At an ingress, expose only the routes that clients need. The health checks are unauthenticated.
 apiVersion: v1
 kind: Service
 metadata:

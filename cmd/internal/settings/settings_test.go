@@ -109,6 +109,8 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"USERS":                          {"yes"},
 		"USERS_RETENTION_DAYS":           {"0", "3651"},
 		"USERS_ALLOWED_ORIGINS":          {"canary.example", "https://canary.example/app", "https://*.canary.example", "https://canary.example,"},
+		"USERS_TOKEN_KEYS":               {"canary"},
+		"AUDIT_RETENTION_DAYS":           {"3651"},
 		"USERS_SHOW_KEYS":                {"canary"},
 		"DEMO":                           {"on"},
 		"CHANNELS":                       {",", "EMAIL,", "EMAIL, SMS", "EMAIL,EMAIL", "1A", "canary!", strings.Repeat("x", 65)},
@@ -178,7 +180,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 90)
+	require.Len(t, names, 92)
 }
 
 // A setting that this role ignores may be used later, and is logged at startup.
