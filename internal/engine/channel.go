@@ -149,7 +149,7 @@ func (ch *channelState) attach(j *Job) {
 		ch.tenants[j.Tenant] = load
 	}
 	j.channel, j.load, load.weight = ch, load, ch.limits.Weight(j.Tenant)
-	j.prepares = ch.prepares(j.Claimed)
+	j.prepares = j.prepares || ch.prepares(j.Claimed) // the gate may rely on its earlier result
 	load.jobs++
 	ch.claimed++
 }

@@ -129,6 +129,8 @@ type Config struct {
 	Prepare func(ctx context.Context, job *Job) Prepared
 	// NeedsPrepare, if set, selects the jobs for Prepare. It must not block.
 	NeedsPrepare func(*store.Claimed) bool
+	// Refuses, if set, reports whether a prepared payload must pass the gate again because of its recipients.
+	Refuses func(job *store.Claimed) bool
 	// Resolve, which may be nil, returns a result for each job with a user. It must return when ctx is done, and well within a lease.
 	Resolve   func(ctx context.Context, jobs []*store.Claimed) []gate.Resolution
 	QuickHook time.Duration // 0 except in tests; see quickHook

@@ -40,7 +40,12 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 			continue
 		}
 		if j.checkedAt = now; e.cfg.Checks.Apply(j.Claimed) {
-			checked, claims = append(checked, j), append(claims, gate.Job{Claimed: j.Claimed, Token: j.Token, Resolved: j.resolution})
+			if e.cfg.Refuses != nil && j.channel == nil { // the first check precedes the channel's decision
+				j.prepares = e.cfg.prepares(j.Claimed)
+			}
+			checked, claims = append(checked, j), append(claims, gate.Job{
+				Claimed: j.Claimed, Token: j.Token, Resolved: j.resolution, Unprepared: j.needsPreparing() && !j.prepared,
+			})
 		}
 	}
 	if len(checked) == 0 {
@@ -68,6 +73,8 @@ func (e *Engine) stop(j *Job) {
 		if e.jobs.drop(j); !j.verdict.Until.IsZero() {
 			e.jobs.rewindTo(j, j.verdict.Until, time.Now().Add(time.Duration(e.clockOffset.Load())))
 		}
+	case gate.Fail:
+		e.record(outcome{job: j, kind: failedAtGate})
 	case gate.Release:
 		e.record(outcome{job: j, kind: released, why: whySurplus, decision: Decision{Delay: j.verdict.Delay}})
 	default:

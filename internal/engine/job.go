@@ -48,6 +48,7 @@ type Job struct {
 	screened         bool      // checked against the rate limit while waiting
 	rechecked        bool      // see takeRecheck
 	checkedAt        time.Time // when its last gate check began
+	prepared         bool      // its payload is final
 	verdict          gate.Verdict
 	prepares         bool // it goes to the Prepare hook
 	preparing        bool

@@ -71,7 +71,9 @@ func (e *Engine) prepare(jobs []*Job) {
 		}
 	}
 	for _, j := range ready {
-		if j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload) {
+		j.prepared = true
+		if j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload) ||
+			e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed) {
 			j.checkedAt = time.Time{} // the gate has not seen this payload
 		}
 	}

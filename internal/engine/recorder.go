@@ -41,6 +41,7 @@ const (
 	expiredUnsent // before the call
 	released      // returned to the queue, attempt refunded
 	stopped       // by the gate; see Job.verdict
+	failedAtGate  // likewise, but it has an event
 )
 
 // whySurplus is the reason of routine releases, which are logged only at debug level.
@@ -132,6 +133,9 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 			})
 		case expiredUnsent:
 			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: "expired"})
+		case failedAtGate:
+			v := &o.job.verdict // the code replaces that of an earlier attempt
+			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: v.Reason, Error: v.Error, ErrorCode: v.Reason})
 		case stopped:
 			if v := o.job.verdict; v.Action == gate.Cancel {
 				b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: store.StatusCancelled, Reason: v.Reason, ErrorCode: v.Code})
@@ -268,6 +272,8 @@ func (r *recorder) log(o *outcome) {
 		log.Warn(o.decision.LogEvent, "durationMs", lasted, "class", o.result.recorded(), "reason", o.decision.Reason)
 	case expiredUnsent:
 		log.Warn("job.fail", "reason", "expired")
+	case failedAtGate:
+		log.Warn("job.fail", "reason", o.job.verdict.Reason)
 	case stopped:
 		log.Debug("job.gated", "cancelled", o.job.verdict.Action == gate.Cancel, "delayMs", o.job.verdict.Delay.Milliseconds())
 	case released:

@@ -60,7 +60,7 @@ func (c *counters) count(o *outcome) {
 		} else {
 			c.deadLettered.Add(1)
 		}
-	case expiredUnsent:
+	case expiredUnsent, failedAtGate:
 		c.failed.Add(1)
 	case stopped:
 		if o.job.verdict.Reason == store.ReasonSuppressed {

@@ -267,7 +267,8 @@ const irrelevantFailureSQL = `(n.withdrawn is not null
 // supersededSQL is true if the fallback of job n has started.
 const supersededSQL = `(n.fallback_for is null and n.fallback_state is not distinct from 'started')`
 
-// A redriven job keeps its last error, but is not retrying until it fails again.
+// A redriven job keeps its last error, but is not retrying until it fails again. A recipient that is not allowed says nothing
+// about the channel.
 var resultsSQL = `
 select n.channel, count(*) filter (where o.status = {sent}),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
@@ -280,6 +281,7 @@ select n.channel, count(*) filter (where o.status = {sent}),
   left join @notification_queue q on q.id = any(array[n.id])
   left join lateral (select o.status, o.reason, o.warning, o.finished_at from @notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = {sent} or not ` + irrelevantFailureSQL + `)
+   and o.reason is distinct from '` + ReasonNotAllowed + `'
  where $1::text is null or n.tenant = $1
  group by n.channel`
 

@@ -12,6 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
+// ReasonNotAllowed is the reason of a job that a list of allowed recipients refused.
+const ReasonNotAllowed = "not_allowed"
+
 // FailureRow is a failed job with its last error, or its reason if it has no error.
 type FailureRow struct {
 	ID      uuid.UUID
@@ -26,13 +29,15 @@ type FailureRow struct {
 	// Covered means that the failure is not its request's outcome. If the job is Paired with a fallback or a primary, the
 	// state of that job can make it true too.
 	Covered, Paired bool
+	NotAllowed      bool // it has ReasonNotAllowed
 }
 
 const latestFailuresSQL = `
 select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
        o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and ` + canRequeueSQL + `,
        ` + irrelevantFailureSQL + ` or ` + supersededSQL + `, num_nonnulls(n.fallback_id, n.fallback_for) > 0,
-       case when n.fallback_id is not null then (select f.finished_at from @notification_outcomes f where f.id = n.fallback_id) end
+       case when n.fallback_id is not null then (select f.finished_at from @notification_outcomes f where f.id = n.fallback_id) end,
+       o.reason is not distinct from '` + ReasonNotAllowed + `'
   from (select x.* from {latest} limit $3) o
   join @notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)`
 
@@ -48,7 +53,7 @@ func (s *Store) LatestFailures(ctx context.Context, pool *pgxpool.Pool, tenant *
 					var f FailureRow
 					var id pgtype.UUID
 					err := row.Scan(&id, &f.Status, &f.Channel, &f.Error, timeScanner{&f.EndedAt}, &f.Ambiguous, &f.Redrivable, &f.Covered, &f.Paired,
-						timeScanner{&f.FallbackEndedAt})
+						timeScanner{&f.FallbackEndedAt}, &f.NotAllowed)
 					f.ID = id.Bytes
 					all = append(all, f)
 					return err

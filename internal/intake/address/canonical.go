@@ -41,6 +41,16 @@ func Canonical(channel, text string) string {
 	return text
 }
 
+// SingleMailbox is like Canonical, but returns "" unless every mail parser would find exactly that address in text.
+func SingleMailbox(text string) string {
+	name, addr := Split(text)
+	// Go lowercases U+0130 to i, but IDNA makes it another domain.
+	if valid, err := Email(addr); err != nil || valid != addr || strings.Contains(addr, "\u0130") || name != addr && strings.ContainsAny(name, "@\r\n") {
+		return ""
+	}
+	return Canonical(email, addr)
+}
+
 // isCanonicalMailbox is the fast path for a lowercase ASCII address.
 func isCanonicalMailbox(text string) bool {
 	for _, c := range []byte(text) {

@@ -42,6 +42,8 @@ type Job struct {
 	*store.Claimed
 	Token    uuid.UUID
 	Resolved *Resolution // nil unless the Resolve hook has seen the job
+	// Unprepared is set while the payload is yet to be loaded or rendered.
+	Unprepared bool
 	Verdict
 }
 
@@ -57,8 +59,9 @@ type Resolution struct {
 // Verdict is what happens to a job. The zero value lets it pass.
 type Verdict struct {
 	Action Action
-	Reason string // the job's Reason if it is cancelled, or else what it waits for
+	Reason string // the job's Reason if it ends, or else what it waits for
 	Code   string // the ErrorCode of a cancelled job
+	Error  string // the LastError of a failed job
 	Delay  time.Duration
 	// Until, if set, is the exact end of Delay by the database's clock. Jobs with the same value stay in order.
 	// With Done, it is the due time of a job that has taken this job's place in the queue.
@@ -87,6 +90,7 @@ const (
 	Cancel         // end it as CANCELLED
 	Done           // the check has ended the claim itself
 	Release        // like Wait, but no hold; without a Delay it keeps its place, and the check must keep it from being claimed again
+	Fail           // end it as FAILED
 )
 
 // Checks run in order. The first verdict on a job is final.

@@ -1,0 +1,198 @@
+package allowlist
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/addresslist"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// Key identifies the general list among a worker's settings. A worker registers it even without a list.
+var Key = registration.Key{Name: "ALLOWED_RECIPIENTS", Field: "AllowedRecipients"}
+
+// ChannelField is the Field of the setting for a channel's lists.
+const ChannelField = "AllowedRecipientsByChannel"
+
+// Variable returns the environment variable of a channel's list.
+func Variable(channel string) string {
+	return "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(channel)) + "_" + Key.Name
+}
+
+// Check implements gate.Check. It must follow the fallback's check, so that only a fallback that is needed can fail.
+type Check struct {
+	Lists   map[string]List // by channel; the general list has the key ""
+	Mailbox Mailbox
+	// Convert, if set, applies the application's conversion to a national phone number. It returns other text unchanged.
+	Convert func(channel, recipient string) string
+}
+
+func covers(key, channel string) bool { return key == "" || store.Covers(key, channel) }
+
+// Applies implements gate.Check.
+func (c Check) Applies(job *store.Claimed) bool {
+	for key := range c.Lists {
+		if covers(key, job.Channel) {
+			return true
+		}
+	}
+	return false
+}
+
+// Decide implements gate.Check.
+func (c Check) Decide(_ context.Context, _ time.Time, jobs []*gate.Job) error {
+	for _, j := range jobs {
+		payload := j.Payload
+		if j.Unprepared {
+			payload = nil
+		}
+		if why := c.Refusal(j.Channel, j.Recipient, payload); why != "" {
+			j.Verdict = gate.Verdict{Action: gate.Fail, Reason: store.ReasonNotAllowed, Error: why}
+		}
+	}
+	return nil
+}
+
+// Refuses reports whether the job would fail with its current payload.
+func (c Check) Refuses(job *store.Claimed) bool {
+	return c.Applies(job) && c.Refusal(job.Channel, job.Recipient, job.Payload) != ""
+}
+
+// Refusal returns why a message must not be sent, or "". It never quotes an address.
+func (c Check) Refusal(channel, recipient string, payload []byte) string {
+	for _, key := range slices.AppendSeq([]string{""}, store.Covering(channel)) {
+		if c.Lists[key] == nil {
+			continue
+		}
+		m, name := matcher{c, c.Lists[key], channel}, "the allowed recipients"
+		if key != "" {
+			name += " of " + key
+		}
+		switch {
+		case !m.allows(recipient):
+			return "the recipient is not among " + name
+		case len(payload) == 0:
+		case !json.Valid(payload):
+			return "the payload is not JSON, so it cannot be checked against " + name
+		default:
+			if member := m.refusedMember(payload, true); member != "" {
+				return "an address in the payload's " + member + " is not among " + name
+			}
+		}
+	}
+	return ""
+}
+
+// Settings returns what Health compares. Each setting has one short, slow hash of whole lists, and none of single entries.
+func (c Check) Settings(channels []string) []registration.Setting {
+	setting := func(key registration.Key, names ...string) registration.Setting {
+		var lists []string
+		for _, name := range names {
+			if list := c.Lists[name]; list != nil {
+				lists = append(lists, list.canonical())
+			}
+		}
+		return registration.Secret(key, lists...)()
+	}
+	all := []registration.Setting{setting(Key, "")}
+	for _, channel := range channels {
+		key := registration.Key{Name: Variable(channel), Field: ChannelField, Channel: channel}
+		all = append(all, setting(key, slices.Collect(store.Covering(channel))...))
+	}
+	return all
+}
+
+// matcher applies one list to the messages of one channel.
+type matcher struct {
+	Check
+	list    List
+	channel string
+}
+
+func (m matcher) on(channel string) bool { return store.Covers(channel, m.channel) }
+
+func (m matcher) allows(text string) bool {
+	if mailbox := m.Mailbox(text); mailbox != "" {
+		return m.list.allows(mailbox, true)
+	}
+	number := m.number(text)
+	return number != "" && m.list.allows(number, false) || !strings.HasPrefix(text, "+") && m.list.allows(text, false)
+}
+
+// number returns text in E.164, or "". It never guesses a country: a Chinese national number starts with 1.
+func (m matcher) number(text string) string {
+	if m.Convert != nil {
+		text = m.Convert(m.channel, text)
+	}
+	text = separators.Replace(text)
+	if rest, ok := strings.CutPrefix(text, "00"); ok && m.on("SMS") && !strings.HasPrefix(rest, "11") { // 0011 is Australia's 00
+		text = "+" + rest
+	}
+	if !e164.MatchString(text) {
+		return ""
+	}
+	return text
+}
+
+// refusedMember names a member of a payload, or of its headers, that has a refused recipient. It reads more spellings than
+// the built-in providers do, because a gateway gets the whole payload. A fallback can share its primary's payload, so the
+// members of other standard channels do not count.
+func (m matcher) refusedMember(object []byte, top bool) string {
+	for name, value := range strictjson.Members(object) {
+		ok := true
+		switch name = strings.ToLower(name); name {
+		case "to", "cc", "bcc", "resent-to", "resent-cc", "resent-bcc", "x-mc-bccaddress":
+			ok = m.allowsAll(value, name != "to" && m.on("EMAIL"), 0)
+		case "x-smtpapi", "x-msys-api": // SendGrid and SparkPost take recipients from the JSON in these headers
+			if value[0] == '"' {
+				value = []byte(strings.TrimSpace(string(strictjson.Unquote(value))))
+			}
+			ok = json.Valid(value) && m.allowsAll(value, false, 0)
+		case "headers":
+			ok = !top || m.refusedMember(value, false) == ""
+		case "subscription":
+			var s struct{ Endpoint string }
+			_ = json.Unmarshal(value, &s) // as the provider reads it; any other form is the application's own data
+			ok = s.Endpoint == "" || m.on("EMAIL") || m.on("SMS") || m.allows(s.Endpoint)
+		}
+		if !ok {
+			return name
+		}
+	}
+	return ""
+}
+
+const maxDepth = 8
+
+// allowsAll checks the addresses in a JSON value. Unless strict is set, other text is data, as in {"to":"Paris"}.
+func (m matcher) allowsAll(value []byte, strict bool, depth int) bool {
+	if value[0] == '"' {
+		return m.allowsText(string(strictjson.Unquote(value)), strict)
+	}
+	ok := depth < maxDepth
+	for _, element := range strictjson.Elements(value) {
+		ok = ok && m.allowsAll(element, strict, depth+1)
+	}
+	for name, member := range strictjson.Members(value) {
+		ok = ok && (name == "name" || m.allowsText(name, false) && m.allowsAll(member, false, depth+1))
+	}
+	return ok
+}
+
+func (m matcher) allowsText(text string, strict bool) bool {
+	for item := range addresslist.Split(text) {
+		item = strings.TrimSpace(item)
+		isEmail := strings.Contains(item, "@") && !m.on("SMS") && !m.on("PUSH")
+		isNumber := !m.on("EMAIL") && !m.on("PUSH") && (strings.HasPrefix(item, "+") || m.number(item) != "")
+		if (strict || isEmail || isNumber) && !m.allows(item) {
+			return false
+		}
+	}
+	return true
+}
