@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/intake/delivery"
+	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/fallback"
@@ -146,7 +148,7 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 		UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: w.linkAddress, DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
 	w.hooks.Categories, w.hooks.Canonical = categories, address.Canonical
-	return gate.Checks{
+	checks := gate.Checks{
 		w.reportCheck(pool),
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},
@@ -156,9 +158,45 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 		categories,
 		digest.Check{Store: w.store, Pool: pool, Limits: cfg.Limits, Tenants: cfg.Tenants, Category: categories, Wake: func() { w.engine.Load().Wake() }},
 		fallback.Check{Store: w.store, Pool: pool, Suppressions: suppressions, Channels: channelNames(cfg.Channels)},
+	}
+	if len(w.allowed.Lists) > 0 {
+		checks, cfg.Refuses = append(checks, w.allowed), w.allowed.Refuses
+	}
+	return append(checks,
 		retrytime.Check{Store: w.store, Pool: pool, Tenants: cfg.Tenants, Hooks: w.hooks},
 		redrive.Check{Store: w.store, Pool: pool},
+	)
+}
+
+// allowlists parses the lists of allowed recipients.
+func (w *Worker) allowlists() (c allowlist.Check, err error) {
+	c = allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox, Convert: w.convertNumber}
+	if entries := w.cfg.AllowedRecipients; entries != nil {
+		if c.Lists[""], err = allowlist.Parse(entries, c.Mailbox); err != nil {
+			return c, invalid("AllowedRecipients", err.Error())
+		}
 	}
+	served := slices.Collect(maps.Keys(w.cfg.Providers))
+	for channel, entries := range w.cfg.AllowedRecipientsByChannel {
+		field := fmt.Sprintf("AllowedRecipientsByChannel[%s]", channel)
+		if !slices.ContainsFunc(served, func(s Channel) bool { return store.Covers(string(channel), string(s)) }) {
+			return c, invalid(field, "must cover a channel in Providers; names are case-sensitive")
+		}
+		if c.Lists[string(channel)], err = allowlist.Parse(entries, c.Mailbox); err != nil {
+			return c, invalid(field, err.Error())
+		}
+	}
+	return c, nil
+}
+
+// convertNumber applies the client's conversion to a number without a plus sign. Unlike international, it adds none itself.
+func (w *Worker) convertNumber(channel, recipient string) string {
+	if w.international(channel, recipient) == "" {
+		return recipient
+	}
+	defer w.recoverHook(Channel(channel), "Recipients")
+	converted, _ := w.cfg.Client.convertRecipient(Channel(channel), recipient)
+	return converted
 }
 
 // international is Client.international, if the worker has a client.

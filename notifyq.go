@@ -139,6 +139,7 @@ type Notification struct {
 const (
 	ReasonExpired      = "expired"       // FAILED: ExpiresAt passed before delivery
 	ReasonRefused      = "refused"       // FAILED: the provider returned a permanent error
+	ReasonNotAllowed   = "not_allowed"   // FAILED: by WorkerConfig.AllowedRecipients or AllowedRecipientsByChannel
 	ReasonExhausted    = "exhausted"     // DEAD_LETTERED: the last attempt failed
 	ReasonLeaseExpired = "lease_expired" // DEAD_LETTERED: the leases of the last attempts expired without a result
 	ReasonAmbiguous    = "ambiguous"     // DEAD_LETTERED: the outcome is unknown, and AmbiguousPark or MaxUnansweredCalls forbids a retry

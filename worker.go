@@ -24,6 +24,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
+	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/policy/resolve"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
@@ -45,6 +46,7 @@ type Worker struct {
 	store       *store.Store
 	log         *slog.Logger
 	retry       engine.RetryPolicy
+	allowed     allowlist.Check
 	hooks       *resolve.Check                  // nil before Run
 	relay       *Relay                          // nil without a Publisher
 	tenantRelay *tenantRelay                    // nil without TenantWebhooks
@@ -74,6 +76,9 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	w := &Worker{cfg: cfg, pool: pool, store: newStore(cfg.Schema), log: cfg.Logger.With("workerId", cfg.ID), retry: cfg.decide}
 	if wrap := testmode.Get(&cfg).Retry; wrap != nil {
 		w.retry = wrap(w.retry)
+	}
+	if w.allowed, err = w.allowlists(); err != nil {
+		return nil, err
 	}
 	if cfg.Publisher != nil {
 		if w.relay, err = cfg.newRelay(pool); err != nil {
@@ -133,7 +138,7 @@ func (w *Worker) Run(ctx context.Context) error {
 			relayErr = w.relay.Run(ctx)
 		})
 	}
-	if w.tenantRelay != nil {
+	if w.tenantRelay != nil && w.cfg.AllowedRecipients == nil {
 		relays.Go(func() {
 			defer stop()
 			tenantErr = w.tenantRelay.run(ctx, own, w.listening)
@@ -303,7 +308,7 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 	return heartbeat.New(heartbeat.Config{
 		Store: w.store, Pool: cfg.Pool, Logger: w.log, Call: w.backgroundCall, Name: w.cfg.ID, Version: buildinfo.Version(),
 		Channels: channelNames(cfg.Channels), Hooks: cfg.Hooks(),
-		Settings:     w.settings(),
+		Settings:     append(w.settings(), w.allowed.Settings(channelNames(cfg.Channels))...),
 		OpenCircuits: func() []store.OpenCircuit { return w.engine.Load().Outages() },
 		Claimed:      func() int64 { return w.engine.Load().Counts().Claimed },
 	})

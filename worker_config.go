@@ -132,6 +132,14 @@ type WorkerConfig struct {
 	// UnsubscribeURL is the public URL of unsubscribe.Handler, such as "https://example.com/unsubscribe", at most 300 bytes.
 	// Use the same value on all workers. Without it, jobs whose category has Policy.Unsubscribe wait.
 	UnsubscribeURL string
+	// AllowedRecipients, unless nil, lists the only recipients that the worker sends to, on every channel. Set it wherever a
+	// copy of production's database may run. It has 1 to 1,000 entries: domains such as "@shop.example", number prefixes such
+	// as "+44", excluded prefixes such as "!+4470", and exact recipients. A job with any other recipient, cc or bcc fails with
+	// [ReasonNotAllowed]. The worker also sends nothing to tenants' webhook endpoints.
+	AllowedRecipients []string
+	// AllowedRecipientsByChannel has lists that each limit only one channel and its subchannels, and hold back no webhooks.
+	// A job must match every list that applies to it. Each key must cover a channel in Providers.
+	AllowedRecipientsByChannel map[Channel][]string
 	// RateLimits limit deliveries per recipient across all workers. There are none by default.
 	RateLimits []RateLimit
 	// LowPriorityShare is the fraction of deliveries, from 0 to 0.9, that lower priorities may take ahead of higher
