@@ -150,6 +150,8 @@ const (
 const (
 	ProblemSettingsDiffer   ProblemCode = "settings_differ"   // running processes disagree on a setting; see [Client.Register]
 	ProblemSecretUnreadable ProblemCode = "secret_unreadable" // a worker cannot decrypt the secret of a tenant's webhook endpoint
+	ProblemNotAllowed       ProblemCode = "not_allowed"       // a list of allowed recipients refused recent jobs
+	ProblemWebhooksHeld     ProblemCode = "webhooks_held"     // tenants' webhooks wait because of WorkerConfig.AllowedRecipients
 )
 
 // Health checks the queue and reports its problems. It reads from the primary, on two connections, and caches nothing.

@@ -61,6 +61,7 @@ var causes = map[string]string{
 	"":                         "No error was recorded.",
 	notifyq.ReasonExpired:      "The job expired before it could be sent.",
 	notifyq.ReasonRefused:      "The provider rejected the job without an error message.",
+	notifyq.ReasonNotAllowed:   "The list of allowed recipients refused the job.",
 	notifyq.ReasonExhausted:    "The last attempt failed without an error message.",
 	notifyq.ReasonLeaseExpired: "The lease expired before a worker recorded a result.",
 	notifyq.ReasonAmbiguous:    "The outcome is unknown: the provider may have accepted the job.",

@@ -114,7 +114,7 @@ func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
 
 var reasons = map[string]string{
 	notifyq.ReasonExpired: "expired", notifyq.ReasonRefused: "rejected by the provider", notifyq.ReasonExhausted: "retries exhausted",
-	notifyq.ReasonAmbiguous: "outcome unknown", notifyq.ReasonLeaseExpired: "lease expired",
+	notifyq.ReasonAmbiguous: "outcome unknown", notifyq.ReasonLeaseExpired: "lease expired", notifyq.ReasonNotAllowed: "recipient not allowed",
 }
 
 func eventEntry(e *notifyq.JobEvent, show func(string) string) timelineEntry {

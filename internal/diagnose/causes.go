@@ -415,6 +415,9 @@ func describeSent(s *jobState) Cause {
 }
 
 func describeFailed(s *jobState) Cause {
+	if s.Job.Reason == store.ReasonNotAllowed {
+		return describeNotAllowed(s)
+	}
 	if s.Job.Reason == reasonExpired {
 		return Cause{Text: s.expiredText(), Advice: s.sendAgain()}
 	}

@@ -28,7 +28,7 @@ const (
 func (s *snapshot) report() Health {
 	problems := slices.Concat(s.databaseProblems(), s.workerProblems(), s.channelProblems(), s.stalledProblems(),
 		s.limitProblems(), s.policyProblems(), s.hookProblems(), s.eventProblems(),
-		s.webhookProblems(), s.resultProblems(), s.reputationProblems(),
+		s.webhookProblems(), s.refusalProblems(), s.resultProblems(), s.reputationProblems(),
 		s.optOutProblems(), s.warningProblems(), s.redriveProblems(), s.failureProblems())
 	if s.tenant != nil {
 		problems = problemsForTenant(problems)
@@ -375,6 +375,9 @@ func (s *snapshot) failureProblems() (all []Problem) {
 	groups := map[failureKind][]*store.FailureRow{}
 	for i := range s.failures {
 		f := &s.failures[i]
+		if f.NotAllowed {
+			continue
+		}
 		kind := failureKind{Status: "FAILED", Channel: f.Channel, Error: errorkind.Of(f.Error)}
 		if f.Status == store.StatusDeadLettered {
 			kind.Status = "DEAD_LETTERED"
@@ -495,7 +498,13 @@ func countEvents(n int64, what string) string {
 // endpoints, so that one tenant's broken endpoint does not raise a warning for the operator.
 func (s *snapshot) webhookProblems() []Problem {
 	all := s.secretProblems()
-	if lag := s.outbox.DeliveryLag; lag >= 2*s.LagWarning {
+	if lag := s.outbox.DeliveryLag; lag > 0 && s.webhooksHeld() {
+		all = append(all, Problem{
+			Code: ProblemWebhooksHeld, Level: LevelWarning, Since: s.now.Add(-lag),
+			Text:   "Deliveries to tenants' webhook endpoints are held back, because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).",
+			Advice: Advice{Do: "On a copy of production, this is intended. In production, use a list for each channel instead."},
+		})
+	} else if lag >= 2*s.LagWarning {
 		all = append(all, Problem{
 			Code: ProblemEventsLagging, Level: LevelWarning, Since: s.now.Add(-lag), Text: "Deliveries to tenants' webhook endpoints are lagging.",
 			Advice: Advice{Do: "Check that a worker is running with ENCRYPTION_KEYS or WorkerConfig.TenantWebhooks."},

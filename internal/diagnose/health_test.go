@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -133,6 +134,20 @@ var problemCases = map[ProblemCode]struct {
 	ProblemSecretUnreadable: {
 		func(s *snapshot) { s.unreadable = []store.UnreadableEndpoint{{Name: "crm", Deliveries: 2}} },
 		LevelWarning, withoutAdvice, "Deliveries to webhook endpoint crm are waiting, because a worker cannot decrypt its secret.", "",
+	},
+	ProblemNotAllowed: {
+		func(s *snapshot) {
+			s.failures = []store.FailureRow{{Channel: "SMS", NotAllowed: true}, {Channel: "SMS", NotAllowed: true, Covered: true}}
+		},
+		LevelWarning, withoutAdvice, "The list of allowed recipients refused 2 SMS jobs in the last hour.",
+		"notifyq explain 00000000-0000-0000-0000-000000000000",
+	},
+	ProblemWebhooksHeld: {
+		func(s *snapshot) {
+			s.outbox.DeliveryLag, s.processes = time.Hour, []store.Process{process("w1", registration.New(allowlist.Key, "a"))}
+		},
+		LevelWarning, operatorOnly,
+		"Deliveries to tenants' webhook endpoints are held back, because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).", "",
 	},
 	ProblemCircuitOpen: {
 		func(s *snapshot) { s.channels[0].CircuitOpenedAt = now },

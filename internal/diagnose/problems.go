@@ -83,6 +83,8 @@ const (
 	ProblemCategoryMismatch ProblemCode = "category_mismatch"
 	ProblemSettingsDiffer   ProblemCode = "settings_differ"
 	ProblemSecretUnreadable ProblemCode = "secret_unreadable"
+	ProblemNotAllowed       ProblemCode = "not_allowed"
+	ProblemWebhooksHeld     ProblemCode = "webhooks_held"
 )
 
 // problemTable says what a tenant may see of each problem. A tenant's snapshot has only its own jobs, redrives and webhook
@@ -102,6 +104,7 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemUnrendered:     withoutAdvice,
 
 	ProblemSecretUnreadable: withoutAdvice,
+	ProblemNotAllowed:       withoutAdvice,
 
 	ProblemChannelFailing:   withAdvice,
 	ProblemJobsFailed:       withAdvice,
@@ -122,6 +125,7 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemCircuitOpen:     operatorOnly,
 	ProblemFailedOver:      operatorOnly,
 	ProblemEventsLagging:   operatorOnly,
+	ProblemWebhooksHeld:    operatorOnly,
 	ProblemEventsParked:    operatorOnly,
 }
 

@@ -26,6 +26,7 @@ var quick = []string{
 	"TestTenWorkersDeliverEachJobOnce",
 	"TestNoJobIsDeliveredOrHeldBeforeItIsDue",
 	"TestHigherPriorityGoesFirst",
+	"TestAllowedRecipientsApplyToTheFinalMessage",
 	"TestScheduledJobsAreHandedToAWorkerOfTheProcess",
 	"TestJobOfAnotherProcessStartsWithoutWaitingForAPoll",
 	"TestEachJobOfABatchGetsItsOwnResult",
