@@ -21,6 +21,8 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -99,6 +101,15 @@ func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given
 	}
 	if err := checks.Validate(notifyq.Notification{Channel: channel, Recipient: recipient, Payload: payload}); err != nil {
 		return d, err
+	}
+	allowed := allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox}
+	for name, entries := range s.AllowedRecipients {
+		if allowed.Lists[name], err = allowlist.Parse(entries, allowed.Mailbox); err != nil {
+			return d, err
+		}
+	}
+	if why := allowed.Refusal(string(channel), recipient, payload); why != "" {
+		return d, errors.New(why)
 	}
 	return notifyq.Delivery{
 		Key: uuid.New(), Attempt: 1, FirstAttemptAt: time.Now(), Priority: notifyq.PriorityNormal,

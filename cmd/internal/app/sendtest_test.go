@@ -36,6 +36,8 @@ func TestSendTestPrintsTheResponseWithoutADatabase(t *testing.T) {
 	}{
 		{"PROVIDER_EMAIL=resend", []string{"sms", "020 7946 0123"}, 0, "Provider:    twilio\nOutcome:     accepted\nMessage ID:  SM1\n"},
 		{"TWILIO_SECRET=canary-old", []string{"SMS", "+442079460123"}, 1, "401 Unauthorized: 20003: bad token …"},
+		{"ALLOWED_RECIPIENTS=@shop.example", []string{"SMS", "+442079460123"}, 2, "not among the allowed recipients"},
+		{"PROVIDER_SMS_ALLOWED_RECIPIENTS=+1", []string{"sms", "020 7946 0123"}, 2, "not among the allowed recipients of SMS"},
 		{"", []string{"SMS", "ann"}, 2, "Recipient"},
 		{"", []string{"SMS", "+442079460123", "{}"}, 2, "text is required"},
 		{"", []string{"SMS", "+442079460123", "@" + file}, 0, "accepted"},

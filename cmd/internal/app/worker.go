@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/metrics"
 	"github.com/notifyq/notifyq/publishers/webhook"
@@ -49,6 +50,14 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	w.cfg = workerConfig(s)
 	w.cfg.Providers, w.cfg.Logger, w.cfg.Client = providers.Channels, log, client
 	w.cfg.Settings = s.Compared(settings.RoleWorker)
+	w.cfg.AllowedRecipients, w.cfg.AllowedRecipientsByChannel = s.AllowedRecipients[""], map[notifyq.Channel][]string{}
+	for channel := range providers.Channels { // other lists are for other workers
+		for name := range store.Covering(string(channel)) {
+			if entries := s.AllowedRecipients[name]; entries != nil {
+				w.cfg.AllowedRecipientsByChannel[notifyq.Channel(name)] = entries
+			}
+		}
+	}
 	attach(&w.cfg)
 	if s.ArchiveDir != "" {
 		if w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now); err != nil {

@@ -58,7 +58,8 @@ type Ignored struct {
 func (s Settings) IgnoredBy(role Role, environ []string) (found Ignored) {
 	given, rows := lookup(environ), table(&s)
 	own, _ := channelRows(&s, rows)
-	for _, row := range slices.Concat(rows, own, vendorRows(vendors.Values{}, func(vendor string) bool { return s.NamedBy(vendor) != "" })) {
+	for _, row := range slices.Concat(rows, own, allowedRows(&s, s.Channels...),
+		vendorRows(vendors.Values{}, func(vendor string) bool { return s.NamedBy(vendor) != "" })) {
 		text := given[row.name]
 		if row.secret && text == "" {
 			text = given[row.name+fileSuffix]

@@ -82,6 +82,7 @@ type Settings struct {
 	RateLimitReserve      int
 	RateLimitWindow       time.Duration
 
+	AllowedRecipients       map[string][]string // by channel; the general list has the key ""
 	AutoSuppress            bool
 	MaxUnansweredCalls      int
 	ReportWait              time.Duration
@@ -206,11 +207,16 @@ func Load(environ []string, o Options) (Settings, error) {
 	c := &checker{s: s, o: o, given: given, broken: make(map[string]bool), missing: make(map[string]bool)}
 	c.read(rows)
 	s.fillIn(given)
+	var lists []setting
+	if o.Only == "" {
+		lists = c.readAllowed(environ)
+	}
 	if o.Channel != "" {
 		s.keepOnly(o.Channel)
 	}
 	if o.Only == "" {
-		rows = append(rows, c.readDelivery(rows)...)
+		rows = slices.Concat(rows, lists, c.readDelivery(rows))
+		s.more = append(s.more, shown(lists)...)
 	}
 	c.check()
 	if len(c.problems) > 0 {

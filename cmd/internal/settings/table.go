@@ -138,6 +138,8 @@ func workerRows(s *Settings) []setting {
 			"how long a job without an attempt limit is retried before it is dead-lettered"),
 		row("MAX_UNANSWERED_CALLS", "5", whole(&s.MaxUnansweredCalls, 1, notifyq.MaxAttemptsLimit),
 			"number of calls without a response after which a job without an attempt limit is dead-lettered; bounds duplicates"),
+		row("ALLOWED_RECIPIENTS", "", allowed(s, ""),
+			"the only domains, number prefixes and recipients that are sent to, on every channel; also holds back tenants' webhooks"),
 		row("AUTO_SUPPRESS", "false", boolean(&s.AutoSuppress),
 			"suppress a recipient after a definite refusal, such as an unknown mailbox, a dead token or STOP"),
 		row("REQUEST_EVENTS", "false", boolean(&s.RequestEvents),
@@ -200,6 +202,7 @@ func everything() []setting {
 		rows = slices.Insert(rows, at, more...)
 	}
 	before(groupOf(ProviderMock), ownRows("PROVIDER_<CHANNEL>", &Own{}))
+	before(groupOf(ProviderMock), allowedRows(&Settings{}, "<CHANNEL>"))
 	before(groupOf(ProviderMock), limitRows("PROVIDER_<CHANNEL>_<NAME>", "provider", &Limits{}))
 	before(groupWebhook, vendorRows(vendors.Values{}, everyVendor))
 	return rows

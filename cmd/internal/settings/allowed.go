@@ -1,0 +1,73 @@
+package settings
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/suggest"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/allowlist"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// allowed reads the list of a channel, or the general one for "". Its entries are personal, so they are not shown.
+func allowed(s *Settings, channel string) value {
+	return value{"such as @shop.example,+44,ann@mail.example", func(text string) error {
+		entries := strings.Split(strings.Trim(joinLines(text), ", "), ",")
+		if _, err := allowlist.Parse(entries, address.SingleMailbox); err != nil {
+			return err
+		}
+		if s.AllowedRecipients == nil {
+			s.AllowedRecipients = map[string][]string{}
+		}
+		s.AllowedRecipients[channel] = entries
+		return nil
+	}, func() string {
+		if s.AllowedRecipients[channel] == nil {
+			return ""
+		}
+		return "(set)"
+	}}
+}
+
+// allowedRows returns the lists of the channels, and of the channels that cover them.
+func allowedRows(s *Settings, channels ...notifyq.Channel) (rows []setting) {
+	var names []string
+	for _, channel := range channels {
+		names = slices.AppendSeq(names, store.Covering(string(channel)))
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if name != "" {
+			rows = append(rows, row(allowlist.Variable(name), "", allowed(s, name),
+				"the only recipients of this channel and its subchannels; ALLOWED_RECIPIENTS also applies").readBy(RoleWorker))
+		}
+	}
+	return group(groupProvider, rows...)
+}
+
+var likeAllowed = regexp.MustCompile(`(?i)^((NOTIFYQ|PROVIDER|EMAIL|SMS|PUSH)_(.*_)?)?ALLOWED_RECIPIENTS`)
+
+// readAllowed reads the channels' lists. An empty or misspelled variable stops a worker, which would otherwise send to everyone.
+func (c *checker) readAllowed(environ []string) []setting {
+	rows := allowedRows(c.s, slices.Concat(c.s.Channels, builtIn, []notifyq.Channel{c.o.Channel})...)
+	c.read(rows)
+	known := []string{allowlist.Key.Name}
+	for i := range rows {
+		known = append(known, rows[i].name)
+	}
+	for _, entry := range environ {
+		name, _, _ := strings.Cut(entry, "=")
+		near := func(other string) bool { return suggest.Distance(name, other) <= maxDistance }
+		switch isKnown := slices.Contains(known, name); {
+		case !c.o.delivers() || len(name) > 2*maxNameBytes:
+		case isKnown && c.given[name] == "":
+			c.add(name, "must not be empty; remove the variable to allow all recipients")
+		case !isKnown && (likeAllowed.MatchString(name) || slices.ContainsFunc(known, near)):
+			c.add(name, "is not a setting; use ALLOWED_RECIPIENTS, or PROVIDER_<CHANNEL>_ALLOWED_RECIPIENTS for a channel in CHANNELS")
+		}
+	}
+	return rows
+}
