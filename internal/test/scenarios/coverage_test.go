@@ -21,6 +21,9 @@ type coverage struct {
 // situations are the cases with users that the fixed seeds must reach. Those without a test are reported by a step or an invariant.
 var situations = map[string]func(*job) bool{
 	"a job moves": func(j *job) bool { return j.called(func(c *call) bool { return c.person() != j.person() }) },
+	"a refused recipient starts a fallback": func(j *job) bool {
+		return j.Reason == notifyq.ReasonNotAllowed && j.fallback != nil && len(j.fallback.calls) > 0
+	},
 	"a digest joins two addresses": func(j *job) bool {
 		return j.isDigest() && slices.ContainsFunc(j.requests, func(r *request) bool { return r.firstPerson(j.channel()) != j.person() })
 	},

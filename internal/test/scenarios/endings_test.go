@@ -21,6 +21,7 @@ var causes = map[string]func(*ledger, *job) bool{
 	notifyq.ReasonLeaseExpired: func(l *ledger, j *job) bool {
 		return j.has("attempts") && (j.lastCall().lost || l.lostClaim(j))
 	},
+	notifyq.ReasonNotAllowed:      (*ledger).notAllowed,
 	notifyq.ReasonSuppressed:      (*ledger).suppressed,
 	notifyq.ReasonCategoryLimit:   (*ledger).overDropLimit,
 	notifyq.ReasonFallbackStarted: (*ledger).fallbackStarted,

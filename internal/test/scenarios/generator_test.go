@@ -155,6 +155,7 @@ func generate(seed uint64) script {
 	if g.IntN(4) == 0 {
 		g.add(g.pick("", "block", "start") + "\npurge tenant=" + g.pick(tenants...))
 	}
+	g.addAllowed()
 	return g.script
 }
 

@@ -33,6 +33,7 @@ var invariants = []struct {
 	{"pin", unknownCallsPinTheProvider},
 	{"withdrawal", noCallAfterWithdrawal},
 	{"hold", noCallWhileForbidden},
+	{"allowed", onlyAllowedRecipientsAreCalled},
 	{"senders", callsCarryTheirTenantsSenders},
 	{"opt-out", optOutsBlockFallbacks},
 	{"digest", digestsCarryTheirItems},

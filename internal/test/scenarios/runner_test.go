@@ -212,6 +212,7 @@ func (f *fleet) config(i int) notifyq.WorkerConfig {
 		Concurrency: 100, PollOnly: true, PollInterval: 30 * time.Millisecond, RecoveryInterval: 500 * time.Millisecond,
 		ShutdownTimeout: time.Millisecond, // stop waits for the calls that it does not abandon
 	}
+	setAllowed(&cfg, f.current())
 	if !f.blocked {
 		cfg.ShutdownTimeout = callTimeout
 	}

@@ -59,6 +59,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"policy": (*runner).setPolicy, "remove-policy": (*runner).setPolicy,
 	"suppress": (*runner).suppress, "unsuppress": (*runner).suppress,
 	"limit": (*runner).setRateLimit, "remove-limit": (*runner).setRateLimit,
+	"allow": (*runner).setRateLimit, "allow-all": (*runner).setRateLimit, // both restart the workers
 	"provider": (*runner).set, "repair": (*runner).set,
 }
 
@@ -68,6 +69,7 @@ var inverses = map[string]string{
 	"quota": "remove-quota", "rate": "remove-rate", "backlog": "remove-backlog", "policy": "remove-policy", "limit": "remove-limit",
 	"suppress": "unsuppress", "senders": "remove-senders", "provider": "repair",
 	"pause-group-all": "resume-group-all", "defaults": "remove-defaults",
+	"allow": "allow-all",
 }
 
 func inverse(s step) step {
