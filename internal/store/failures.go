@@ -37,7 +37,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and ` + canRequeueSQL + `,
        ` + irrelevantFailureSQL + ` or ` + supersededSQL + `, num_nonnulls(n.fallback_id, n.fallback_for) > 0,
        case when n.fallback_id is not null then (select f.finished_at from @notification_outcomes f where f.id = n.fallback_id) end,
-       o.reason is not distinct from '` + ReasonNotAllowed + `'
+       o.reason is not distinct from 'not_allowed'
   from (select x.* from {latest} limit $3) o
   join @notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)`
 
