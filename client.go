@@ -130,6 +130,7 @@ type Client struct {
 	directory     *atomic.Value                                                        // see core.Parts
 
 	unusedConversions *sync.Map // the keys of cfg.Recipients that a warning has named
+	itemChecks        *itemChecks
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
@@ -187,6 +188,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.directory = new(atomic.Value)
 	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)])
 	c.unusedConversions = new(sync.Map)
+	c.itemChecks = new(itemChecks)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{

@@ -149,6 +149,7 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 	}
 	w.hooks.Categories, w.hooks.Canonical = categories, address.Canonical
 	checks := gate.Checks{
+		category.ExpiryCheck{Categories: categories},
 		w.reportCheck(pool),
 		group.Check{Store: w.store, Pool: pool},
 		sensitive.Check{},

@@ -41,6 +41,8 @@ type ListParams struct {
 	DeliveryState DeliveryState
 	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
 	Since, Until time.Time
+	// ScheduledUntil selects jobs whose ScheduledAt is before this time. Retries and other waits do not change that.
+	ScheduledUntil time.Time
 	// Error selects unsent jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
 	Error string
 	// ErrorContains selects unsent jobs whose error contains this text, or whose ErrorCode equals it, in any case. It
@@ -140,9 +142,10 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	if f.Error, err = errorFilter(p.Error, p.ErrorContains); err != nil {
 		return f, err
 	}
-	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), checkOptionalUser(p.User)); err != nil {
+	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), checkOptionalUser(p.User), checkTime("ScheduledUntil", p.ScheduledUntil)); err != nil {
 		return f, err
 	}
+	f.ScheduledUntil = utc(p.ScheduledUntil)
 	f.ProviderID, f.Group, f.Category, f.DeliveryState = p.ProviderID, p.Group, p.Category, string(p.DeliveryState)
 	if f.Tenant, err = c.narrow(p.Tenant); err == nil && p.Group != "" {
 		f.Tenant, err = cmp.Or(f.Tenant, new("")), checkName("Group", p.Group, maxGroupBytes)
@@ -229,6 +232,9 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	}
 	if f.User != "" {
 		h.Write(fmt.Appendf(nil, "user %q", f.User))
+	}
+	if !f.ScheduledUntil.IsZero() {
+		h.Write(fmt.Appendf(nil, "scheduled %d", f.ScheduledUntil.UnixMicro()))
 	}
 	return h.Sum(nil)[:8]
 }

@@ -137,7 +137,7 @@ type Notification struct {
 // Values of Job.Reason, which explains why a job reached its terminal status. It can also be the text passed to [Skip],
 // which defaults to "skipped", or "payload_erased" for a sensitive job that an earlier release redrove.
 const (
-	ReasonExpired      = "expired"       // FAILED: ExpiresAt passed before delivery
+	ReasonExpired      = "expired"       // FAILED: ExpiresAt or Policy.ExpireAfter passed before delivery
 	ReasonRefused      = "refused"       // FAILED: the provider returned a permanent error
 	ReasonNotAllowed   = "not_allowed"   // FAILED: by WorkerConfig.AllowedRecipients or AllowedRecipientsByChannel
 	ReasonExhausted    = "exhausted"     // DEAD_LETTERED: the last attempt failed
@@ -174,7 +174,7 @@ type Job struct {
 	Reason         string // a Reason constant, or the reason supplied by an operator
 	ProviderID     string // message ID assigned by the provider
 	Provider       string // name of the provider last called, if the channel has several
-	Warning        string // see [Receipt]; a pending job has one if no worker serves its channel
+	Warning        string // see [Receipt]; a pending job has one if no worker serves its channel, and a new digest item if it expires too soon
 	LockedBy       string // ID of the worker that holds the lease; informational only
 	LeasedUntil    time.Time
 	SentAt         time.Time

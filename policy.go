@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -39,6 +40,10 @@ type Policy struct {
 	// the primary bounced or was dropped then starts it. A delivery report or the end of that time cancels it. The value is a
 	// whole number of seconds, up to 31 days. A sensitive fallback keeps its payload while it waits.
 	FallbackOnUndelivered time.Duration
+	// ExpireAfter acts as the ExpiresAt of jobs that have none, including essential jobs and those that already wait; see
+	// [Policies.CountExpired]. It counts from a job's ScheduledAt, or from its creation if that is later. The value is a whole
+	// number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the default policy.
+	ExpireAfter time.Duration
 }
 
 // CategoryLimit allows each recipient of a tenant at most Max notifications of the category in any sliding Window, across
@@ -74,7 +79,10 @@ type QuietHours struct {
 func (p *Policy) rules() (category.Rules, error) {
 	r := category.Rules{Essential: p.Essential, Unsubscribe: p.Unsubscribe, TimeZone: p.TimeZone}
 	r.FallbackOnUndeliveredSeconds = int64(p.FallbackOnUndelivered / time.Second)
+	r.ExpireAfterSeconds = int64(p.ExpireAfter / time.Second)
 	switch {
+	case p.ExpireAfter < 0 || p.ExpireAfter > Horizon || p.ExpireAfter%time.Second != 0:
+		return r, invalid("ExpireAfter", "must be a whole number of seconds, up to 365 days")
 	case p.FallbackOnUndelivered < 0 || p.FallbackOnUndelivered > 31*24*time.Hour || p.FallbackOnUndelivered%time.Second != 0:
 		return r, invalid("FallbackOnUndelivered", "must be a whole number of seconds, up to 31 days")
 	case p.Essential && p.Unsubscribe:
@@ -150,6 +158,7 @@ func timeOfDay(minute int) string { return fmt.Sprintf("%02d:%02d", minute/60, m
 func policyFromRules(r *category.Rules) Policy {
 	p := Policy{Essential: r.Essential, Unsubscribe: r.Unsubscribe, TimeZone: r.TimeZone}
 	p.FallbackOnUndelivered = time.Duration(r.FallbackOnUndeliveredSeconds) * time.Second
+	p.ExpireAfter = time.Duration(r.ExpireAfterSeconds) * time.Second
 	for _, l := range r.Limits {
 		p.Limits = append(p.Limits, CategoryLimit{Max: l.Max, Window: l.Window, Channel: Channel(l.Channel), Drop: l.Drop})
 	}
@@ -191,21 +200,25 @@ func (ps Policies) SetSQLTx(ctx context.Context, tx SQLTx, category string, p Po
 	return ps.set(ctx, sqlTx(tx), category, &p, op)
 }
 
-func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy, op Operation) error {
+// row validates a policy and returns what Set stores.
+func (ps Policies) row(name string, p *Policy) (store.Policy, error) {
 	key, keyErr := ps.key(name)
 	rules, err := p.rules()
 	if err == nil && key.Override && p.Essential {
 		err = invalid("Essential", "can be set only in the category's default policy, by an operator with access to all tenants")
 	}
+	text, jsonErr := json.Marshal(rules)
+	return store.Policy{PolicyKey: key, Rules: string(text), ExpireAfterSeconds: rules.ExpireAfterSeconds}, cmp.Or(keyErr, err, jsonErr)
+}
+
+func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy, op Operation) error {
+	row, err := ps.row(name, p)
+	key := row.PolicyKey
 	_, err = perform(ctx, ps.c, tx, action[none]{
-		name: "change policy", op: op, check: cmp.Or(keyErr, err),
+		name: "change policy", op: op, check: err,
 		run: func(q store.Querier) (none, error) {
-			text, err := json.Marshal(rules)
-			if err != nil {
-				return none{}, err
-			}
 			return none{}, ps.c.store.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
-				return ps.c.store.SetPolicy(ctx, q, key, string(text), store.By(op))
+				return ps.c.store.SetPolicy(ctx, q, key, row.Rules, store.By(op))
 			})
 		},
 		done: func(none) {
@@ -213,6 +226,75 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 			ps.warn(ctx, key, p)
 		},
 	})
+	return err
+}
+
+// CountExpired is a dry run of [Policies.Set]. It validates p, and counts the pending jobs, including fallbacks, that would be
+// past their ExpireAfter. A call stops after about two seconds. Start with an empty cursor, pass next until it is empty, and
+// add up the counts.
+func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, cursor string) (count int, next string, err error) {
+	row, err := ps.row(name, &p)
+	if err != nil {
+		return 0, "", err
+	}
+	c, filter := ps.c, store.Filter{Tenant: ps.c.tenant, Status: new(store.StatusPending), Category: name}
+	format, page := new(ListParams).listCursor(filter), store.Page{More: true}
+	if page.Last, err = format.decode(cursor); err != nil {
+		return 0, "", err
+	}
+	filter.ScheduledUntil, err = c.store.Cutoff(ctx, c.pool, time.Time{})
+	for began := time.Now(); err == nil && page.More && time.Since(began) < countingFor; {
+		var n int
+		if page, err = c.store.List(ctx, c.pool, filter, page.Last, cancelBatch, listScan); len(page.Jobs) > 0 {
+			n, err = category.CountExpired(ctx, c.store, c.pool, row, page.Jobs, filter.ScheduledUntil)
+		}
+		count += n
+	}
+	if err != nil {
+		return 0, "", databaseError("count expired jobs", err)
+	}
+	if page.More {
+		return count, format.encode(page.Last), nil
+	}
+	ps.warn(ctx, row.PolicyKey, &p)
+	return count, "", nil
+}
+
+// itemChecks has the times at which warnOfExpiringItems last found no policy with an expiry, and last logged.
+type itemChecks struct{ unusedAt, loggedAt atomic.Pointer[time.Time] }
+
+// warnOfExpiringItems sets the Warning of new digest items that expire within their windows.
+func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, results []Scheduled) (err error) {
+	const text = "The item expires before its digest window ends, so it is sent only if another item ends the window earlier. " +
+		"Shorten the window, or extend the expiry of the notification or its category."
+	recent := func(t *time.Time) bool { return t != nil && time.Since(*t) < 10*time.Second }
+	var items []int
+	var keys []store.PolicyKey
+	for i := range results {
+		if j := &results[i].Job; j.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed {
+			items = append(items, i)
+			if j.Category != "" && j.ExpiresAt.IsZero() {
+				keys = append(keys, category.Key(j.Tenant, j.Category))
+			}
+		}
+	}
+	var after map[store.PolicyKey]time.Duration
+	if keys != nil && !recent(c.itemChecks.unusedAt.Load()) {
+		if after, err = c.store.ExpireAfters(ctx, q, slices.Compact(keys)); len(after) == 0 {
+			c.itemChecks.unusedAt.Store(new(time.Now()))
+		}
+	}
+	for _, i := range items {
+		j := &results[i].Job
+		d := after[category.Key(j.Tenant, j.Category)]
+		if j.ExpiresAt.After(j.NextAttemptAt) || j.ExpiresAt.IsZero() && (d == 0 || d > j.Digest.Window) {
+			continue
+		}
+		if j.Warning = text; ctx.Value(warningsKey{}) != nil || !recent(c.itemChecks.loggedAt.Load()) {
+			c.itemChecks.loggedAt.Store(new(time.Now()))
+			c.reportWarnings(ctx, "schedule", text)
+		}
+	}
 	return err
 }
 
@@ -270,6 +352,7 @@ func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Oper
 func (ps Policies) changed(ctx context.Context, name string, op Operation) {
 	c := ps.c
 	c.log.Info("policy.changed", "category", name, "actor", op.Actor)
+	c.itemChecks.unusedAt.Store(nil)
 	if woken, err := category.SweepFrom(name).Step(ctx, c.store, c.pool); err != nil {
 		c.log.Warn("policy.sweep_failed", "error", store.Describe(err))
 	} else if woken > 0 {

@@ -41,6 +41,8 @@ func notRedrivable(job *store.Job) error {
 		return fmt.Errorf("%w, and a sensitive payload is erased when its job ends", ErrNotRedrivable)
 	case job.Superseded():
 		return fmt.Errorf("%w, and only until its fallback starts", ErrNotRedrivable)
+	case (job.Status == store.StatusFailed || job.Status == store.StatusDeadLettered) && job.Category != "" && job.ExpiresAt.IsZero() && job.ErasedAt.IsZero():
+		return fmt.Errorf("%w, and only until the expiry that its category's policy sets", ErrNotRedrivable)
 	}
 	return ErrNotRedrivable
 }

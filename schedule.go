@@ -48,7 +48,9 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	}
 	job.TraceContext = c.traceContext(ctx)
 	result, err := c.producer.Schedule(ctx, job)
-	return c.scheduled(&result), cmp.Or(result.Err, databaseError("schedule", err))
+	all := []Scheduled{c.scheduled(&result)}
+	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the job is committed
+	return all[0], cmp.Or(result.Err, databaseError("schedule", err))
 }
 
 // single returns the result of a batch with one item.
@@ -87,7 +89,9 @@ func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 	if err != nil {
 		return nil, err
 	}
-	return c.allScheduled(b.Commit(ctx))
+	all, err := c.allScheduled(b.Commit(ctx))
+	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the jobs are committed
+	return all, err
 }
 
 // ScheduleManyTx is like [Client.ScheduleMany] but runs in tx; see [Client.ScheduleTx].
@@ -112,7 +116,8 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 			if err == nil && tx != nil {
 				b.WakeAfterCommit(ctx)
 			}
-			return c.allScheduled(results, err)
+			all, err := c.allScheduled(results, err)
+			return all, cmp.Or(err, c.warnOfExpiringItems(ctx, q, all))
 		},
 	})
 }

@@ -152,7 +152,8 @@ var workerOperations = []jobOperation{
 	{"recovery of the last attempt", leaseExpired + ", " + lastAttempt, recoverClaims},
 	{"recovery after a cancellation", leaseExpired + ", " + lastAttempt + ", " + cancelRequested, recoverClaims},
 	{"expiry", "expires_at = now() - interval '1 second'", func(ctx context.Context, c *Client, _ uuid.UUID) error {
-		return errorOf(c.store.Expire(ctx, c.pool, 10, false))
+		_, _, err := c.store.Expire(ctx, c.pool, 10, false)
+		return err
 	}},
 	{"requested cancellation", cancelRequested, func(ctx context.Context, c *Client, _ uuid.UUID) error {
 		return errorOf(c.store.CancelMarked(ctx, c.pool, 10))

@@ -12,7 +12,7 @@ import (
 )
 
 // filterFields are the parameters that select jobs. "like" is a failureToken.
-var filterFields = []string{"status", "channel", "tenant", "group", "category", "deliveryState", "error", "since", "until", "like"}
+var filterFields = []string{"status", "channel", "tenant", "group", "category", "deliveryState", "error", "since", "until", "scheduledUntil", "like"}
 
 // filter is the selection of the activity list, as entered and as parsed.
 type filter struct {
@@ -33,6 +33,7 @@ func parseFilter(values url.Values) *filter {
 		Status: notifyq.Status(strings.ToUpper(f.text("status"))), Channel: notifyq.Channel(f.text("channel")), Tenant: f.Get("tenant"),
 		ErrorContains: errorPattern(f.text("error")), Since: f.time("since"), Until: f.time("until"), Group: f.Get("group"),
 		Category: f.text("category"), DeliveryState: notifyq.DeliveryState(strings.ToLower(f.text("deliveryState"))),
+		ScheduledUntil: f.time("scheduledUntil"),
 	}
 	return f
 }
@@ -88,9 +89,10 @@ func (f *filter) URL(page string, pairs ...string) string {
 	return strings.TrimSuffix(page+"?"+query.Encode(), "?")
 }
 
-// Redrivable reports whether a bulk redrive can select the same jobs. It has no filter for a group, category or delivery state.
+// Redrivable reports whether a bulk redrive can select the same jobs. It has no filter for a group, category, delivery state
+// or scheduled time.
 func (f *filter) Redrivable() bool {
-	return hasFailed(f.Params.Status) && f.Params.Group == "" && f.Params.Category == "" && f.Params.DeliveryState == ""
+	return hasFailed(f.Params.Status) && f.Params.Group == "" && f.Params.Category == "" && f.Params.DeliveryState == "" && f.Params.ScheduledUntil.IsZero()
 }
 
 // RedriveForm returns the values of the bulk redrive form that select the same jobs.

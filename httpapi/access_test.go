@@ -279,6 +279,10 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 		if e.Path == "/suppressions/import" {
 			continue // not JSON: see TestSuppressionCSVStaysWithinTheTenant
 		}
+		if e.Path == "/policies/{category}/dry-run" { // it changes nothing
+			require.Equal(t, http.StatusOK, s.do(t, e.Method, "/policies/news/dry-run", `{}`, bearer(allSystem)...).status)
+			continue
+		}
 		target := strings.NewReplacer("{id}", nobodysID, "{channel}", "EMAIL", "{name}", "x", "{category}", "news", "{tenant}", "other").Replace(e.Path)
 		required := map[string]string{
 			"/suppressions":                    `"channel":"EMAIL","address":"r",`,

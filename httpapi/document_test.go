@@ -111,7 +111,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"POST /tenants/{tenant}/keys", "GET /tenants/{tenant}/keys", "POST /tenants/{tenant}/keys/{name}/rotate", "DELETE /tenants/{tenant}/keys/{name}",
 		"PUT /tenants/{tenant}/senders", "GET /tenants/{tenant}/senders", "DELETE /tenants/{tenant}/senders",
 		"POST /tenants/{tenant}/purge", "GET /tenants/{tenant}/purge",
-		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}",
+		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}", "POST /policies/{category}/dry-run",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
 		"POST /notifications/cancel", "POST /notifications/{id}/cancel", "POST /notifications/{id}/send-now",
@@ -147,7 +147,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 34, tried)
+	require.Equal(t, 35, tried)
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {

@@ -40,6 +40,7 @@ type endpoint struct {
 	grouped bool
 	// warns marks a route whose response can have a warning although it is not an operator action.
 	warns          bool
+	dryRun         bool // it takes an action's body, but needs no reason
 	requiresReason bool
 	query          []parameter
 	body           *bodyType // nil if the route takes no body
@@ -103,7 +104,7 @@ func (c *call) operation(reason string) notifyq.Operation {
 
 // add registers an endpoint and documents it.
 func (a *apiHandler) add(e endpoint) {
-	e.requiresReason = a.cfg.RequireReason && e.changes() && e.takesReason()
+	e.requiresReason = a.cfg.RequireReason && e.changes() && e.takesReason() && !e.dryRun
 	if e.anyTenant {
 		how := "too"
 		if e.scope == ScopeSchedule {

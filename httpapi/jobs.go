@@ -108,6 +108,7 @@ func listParameters() []parameter {
 		{"deliveryState", "Filter by delivery state", enumOf(deliveryStates...)},
 		{"since", "Include only jobs created at or after this time", moment},
 		{"until", "Include only jobs created before this time", moment},
+		{"scheduledUntil", "Include only jobs whose scheduledAt is before this time", moment},
 		{"error", "Filter by error pattern, as returned by GET /failures", text},
 		{"errorContains", "Filter by part of the error pattern, or by error code, in any case", text},
 		{"providerId", "Filter by the provider's message ID", text},
@@ -131,6 +132,10 @@ func (a *apiHandler) list(ctx context.Context, c *call) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
+	scheduledUntil, err := c.queryTime("scheduledUntil")
+	if err != nil {
+		return reply{}, err
+	}
 	until, err := c.queryTime("until")
 	if err != nil {
 		return reply{}, err
@@ -138,7 +143,7 @@ func (a *apiHandler) list(ctx context.Context, c *call) (reply, error) {
 	page, err := listPage(ctx, c, notifyq.ListParams{
 		Status: normalize(c.query.Get("status"), statuses), Recipient: c.query.Get("recipient"),
 		Channel: a.channel(c.query.Get("channel")), Limit: limit, Cursor: c.query.Get("cursor"),
-		Tenant: c.query.Get("tenant"), Since: since, Until: until, ProviderID: c.query.Get("providerId"),
+		Tenant: c.query.Get("tenant"), Since: since, Until: until, ScheduledUntil: scheduledUntil, ProviderID: c.query.Get("providerId"),
 		Error: c.query.Get("error"), ErrorContains: c.query.Get("errorContains"), Group: c.query.Get("group"),
 		User: c.query.Get("user"), Category: c.query.Get("category"), DeliveryState: normalize(c.query.Get("deliveryState"), deliveryStates),
 	})
@@ -275,6 +280,8 @@ func (a *apiHandler) decodeFilter(d *decoder, p *notifyq.ListParams, name, value
 		p.Since = d.time(field, value)
 	case "until":
 		p.Until = d.time(field, value)
+	case "scheduledUntil":
+		p.ScheduledUntil = d.time(field, value)
 	case "error":
 		p.Error = d.filter(field, value)
 	case "errorContains":

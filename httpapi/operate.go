@@ -231,21 +231,22 @@ func decodeCancelByKey(body []byte) (b api.CancelByKey, err error) {
 
 // bulkCancelBody documents which jobs to cancel.
 type bulkCancelBody struct {
-	Channel       string    `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
-	Tenant        string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
-	Group         string    `json:"group,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's groups"`
-	User          string    `json:"user,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's users"`
-	Recipient     string    `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by recipient, as it was scheduled"`
-	Category      string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
-	DeliveryState string    `json:"deliveryState,omitempty" enum:"delivered,bounced,complained,dropped" doc:"Filter by delivery state"`
-	Since         time.Time `json:"since,omitempty" doc:"Include only jobs created at or after this time"`
-	Until         time.Time `json:"until,omitempty" doc:"Include only jobs created before this time"`
-	Error         string    `json:"error,omitempty" minLength:"1" doc:"Filter by error pattern. Accepts a job's lastError or an error from GET /failures"`
-	ErrorContains string    `json:"errorContains,omitempty" minLength:"1" maxLength:"300" doc:"Filter by part of the error pattern, or by error code, in any case"`
-	Cursor        string    `json:"cursor,omitempty" doc:"The nextCursor of the previous response. The filters must be the same"`
-	Status        string    `json:"status,omitempty" enum:"PENDING"`
-	Reason        string    `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
-	DryRun        bool      `json:"dryRun,omitempty" doc:"Count the matching jobs without cancelling them"`
+	Channel        string    `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
+	Tenant         string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
+	Group          string    `json:"group,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's groups"`
+	User           string    `json:"user,omitempty" minLength:"1" maxLength:"255" doc:"Filter by one of the tenant's users"`
+	Recipient      string    `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by recipient, as it was scheduled"`
+	Category       string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
+	DeliveryState  string    `json:"deliveryState,omitempty" enum:"delivered,bounced,complained,dropped" doc:"Filter by delivery state"`
+	Since          time.Time `json:"since,omitempty" doc:"Include only jobs created at or after this time"`
+	Until          time.Time `json:"until,omitempty" doc:"Include only jobs created before this time"`
+	ScheduledUntil time.Time `json:"scheduledUntil,omitempty" doc:"Include only jobs whose scheduledAt is before this time"`
+	Error          string    `json:"error,omitempty" minLength:"1" doc:"Filter by error pattern. Accepts a job's lastError or an error from GET /failures"`
+	ErrorContains  string    `json:"errorContains,omitempty" minLength:"1" maxLength:"300" doc:"Filter by part of the error pattern, or by error code, in any case"`
+	Cursor         string    `json:"cursor,omitempty" doc:"The nextCursor of the previous response. The filters must be the same"`
+	Status         string    `json:"status,omitempty" enum:"PENDING"`
+	Reason         string    `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+	DryRun         bool      `json:"dryRun,omitempty" doc:"Count the matching jobs without cancelling them"`
 }
 
 func (a *apiHandler) bulkCancelEndpoint() endpoint {

@@ -54,6 +54,17 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		serve:     a.setPolicy,
 	}, {
 		op: huma.Operation{
+			OperationID: "dry-run-policy", Method: http.MethodPost, Path: path + "/dry-run", Summary: "Try a category's policy", Tags: []string{tagPolicies},
+			Description: "Validates a policy without storing it, and counts the pending jobs that would expire. Repeat the request " +
+				"until nextCursor is null, and add up the counts.",
+		},
+		scope:     ScopeOperate,
+		query:     []parameter{tenant, {"cursor", "The nextCursor of the previous response", text}},
+		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: `{"expireAfterSeconds": 600}`, maxBytes: maxBodyBytes},
+		successes: []success{{status: http.StatusOK, doc: "The count", body: api.PolicyDryRun{}}},
+		serve:     a.dryRunPolicy, dryRun: true,
+	}, {
+		op: huma.Operation{
 			OperationID: "delete-policy", Method: http.MethodDelete, Path: path, Summary: "Delete a category's policy", Tags: []string{tagPolicies},
 			Description: "Deletes the tenant's override or, without a tenant, the default. Waiting jobs are checked again.",
 		},
@@ -87,6 +98,23 @@ func getPolicy(ctx context.Context, c *call) (reply, error) {
 }
 
 func (a *apiHandler) setPolicy(ctx context.Context, c *call) (reply, error) {
+	return a.withPolicy(ctx, c, func(p notifyq.Policy, reason string) (reply, error) {
+		if err := c.policies().Set(ctx, c.request.PathValue("category"), p, c.operation(reason)); err != nil {
+			return reply{}, err
+		}
+		return getPolicy(ctx, c)
+	})
+}
+
+func (a *apiHandler) dryRunPolicy(ctx context.Context, c *call) (reply, error) {
+	return a.withPolicy(ctx, c, func(p notifyq.Policy, _ string) (reply, error) {
+		count, next, err := c.policies().CountExpired(ctx, c.request.PathValue("category"), p, c.query.Get("cursor"))
+		return reply{body: api.PolicyDryRun{Expired: count, NextCursor: api.Text(next)}}, err
+	})
+}
+
+// withPolicy calls use with the request's policy and reason, and translates its validation errors.
+func (a *apiHandler) withPolicy(ctx context.Context, c *call, use func(notifyq.Policy, string) (reply, error)) (done reply, _ error) {
 	p, reason, err := a.decodePolicy(c.body)
 	if err != nil { // the stored policy may name channels that only other servers have
 		if stored, readErr := c.policies().Get(ctx, c.request.PathValue("category")); readErr == nil {
@@ -94,7 +122,7 @@ func (a *apiHandler) setPolicy(ctx context.Context, c *call) (reply, error) {
 		}
 	}
 	if err = cmp.Or(err, c.checkPolicyIdentity()); err == nil {
-		err = c.policies().Set(ctx, c.request.PathValue("category"), p, c.operation(reason))
+		done, err = use(p, reason)
 	}
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		if e.Field == "Essential" && !c.query.Has("tenant") {
@@ -104,10 +132,7 @@ func (a *apiHandler) setPolicy(ctx context.Context, c *call) (reply, error) {
 			e.Field = list + "]." + strings.ToLower(member)
 		}
 	}
-	if err != nil {
-		return reply{}, err
-	}
-	return getPolicy(ctx, c)
+	return done, err
 }
 
 func deletePolicy(ctx context.Context, c *call) (reply, error) {
@@ -124,7 +149,7 @@ func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 	body := api.StoredPolicy{
 		Category: p.Category, Essential: p.Essential, Unsubscribe: p.Unsubscribe, TimeZone: api.Text(p.TimeZone), UpdatedAt: api.At(p.UpdatedAt),
 		Limits: make([]api.CategoryLimit, len(p.Limits)), QuietHours: make([]api.QuietHours, len(p.QuietHours)),
-		FallbackOnUndeliveredSeconds: int(p.FallbackOnUndelivered / time.Second),
+		FallbackOnUndeliveredSeconds: int(p.FallbackOnUndelivered / time.Second), ExpireAfterSeconds: int(p.ExpireAfter / time.Second),
 	}
 	if p.Override {
 		body.Tenant = &p.Tenant
@@ -196,6 +221,8 @@ func (a *apiHandler) decodePolicy(body []byte, stored ...notifyq.Channel) (p not
 			p.TimeZone = d.text(field, value)
 		case "fallbackOnUndeliveredSeconds":
 			p.FallbackOnUndelivered = d.delay(field, value)
+		case "expireAfterSeconds":
+			p.ExpireAfter = d.delay(field, value)
 		case "reason":
 			reason = d.text(field, value)
 		default:

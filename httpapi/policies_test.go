@@ -12,11 +12,11 @@ func TestTenantKeyChangesOnlyItsPolicyOverride(t *testing.T) {
 	s, operator, acme := serve(t, manyKeys(t)), bearer(allSystem), bearer(acmeAll)
 	const news = "/policies/news"
 	stored := s.do(t, http.MethodPut, news, `{"limits":[{"max":2.0,"windowSeconds":60,"channel":"sms","drop":true}],"essential":null,
-		"fallbackOnUndeliveredSeconds":90,
+		"fallbackOnUndeliveredSeconds":90,"expireAfterSeconds":600,
 		"quietHours":[{"from":"21:00:00","until":"8:00","days":["Sat","SUNDAY"]}],"timeZone":"Asia/Tokyo"}`, operator...).object(t)
 	require.Equal(t, map[string]any{
 		"category": "news", "tenant": nil, "essential": false, "unsubscribe": false, "timeZone": "Asia/Tokyo", "updatedAt": stored["updatedAt"],
-		"fallbackOnUndeliveredSeconds": 90.0,
+		"fallbackOnUndeliveredSeconds": 90.0, "expireAfterSeconds": 600.0,
 
 		"limits":     []any{map[string]any{"max": 2.0, "windowSeconds": 60.0, "channel": "SMS", "drop": true}},
 		"quietHours": []any{map[string]any{"from": "21:00", "until": "08:00", "days": []any{"saturday", "sunday"}}},
@@ -45,6 +45,8 @@ func TestInvalidPolicyNamesItsField(t *testing.T) {
 		{"limits[0].channel", `{"limits":[{"max":1,"windowSeconds":1,"channel":"SMSS"}]}`},
 		{"fallbackOnUndeliveredSeconds", `{"fallbackOnUndeliveredSeconds":1e15}`},
 		{"fallbackOnUndeliveredSeconds", `{"fallbackOnUndeliveredSeconds":0.5}`},
+		{"expireAfterSeconds", `{"expireAfterSeconds":31536001}`},
+		{"expireAfterSeconds", `{"expireAfterSeconds":-1}`},
 		{"timeZone", `{"timeZone":"Local"}`},
 		{"timeZone", `{"quietHours":[{"from":"21:00","until":"08:00"}]}`},
 		{"quietHours[0].from", quiet(`"from":"9pm","until":"08:00"`)},

@@ -182,7 +182,7 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 		return httpserver.FieldError{Field: strings.ToLower(object) + "." + inner.Field, Rule: e.Rule}
 	}
 	switch e.Field {
-	case "Delay", "After", "Window", "Horizon", "FallbackOnUndelivered":
+	case "Delay", "After", "Window", "Horizon", "FallbackOnUndelivered", "ExpireAfter":
 		return httpserver.FieldError{Field: strings.ToLower(e.Field[:1]) + e.Field[1:] + "Seconds", Rule: e.Rule}
 	case "Lifetime", "Grace":
 		return httpserver.FieldError{Field: strings.ToLower(e.Field) + "Seconds", Rule: e.Rule}

@@ -106,6 +106,7 @@ GET    /policies                               -       401    401     403      2
 DELETE /policies/{category}                    -       401    401     403      403  404     404  404   404   404
 PUT    /policies/{category}                    -       401    401     403      403  200     200  200   200   200
 GET    /policies/{category}                    -       401    401     403      200  403     200  200   200   200
+POST   /policies/{category}/dry-run            -       401    401     403      403  200     200  200   200   200
 POST   /tenants/{tenant}/keys                  -       401    401     403      403  403     403  403   403   403
 GET    /tenants/{tenant}/keys                  -       401    401     403      403  403     403  403   403   403
 POST   /tenants/{tenant}/keys/{name}/rotate    -       401    401     403      403  403     403  403   403   403
@@ -216,21 +217,22 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 	t.Helper()
 	one := body("idempotencyKey", `"{key}"`, "recipient", `"{recipient}"`)
 	text := map[string]string{
-		"/notifications":             one,
-		"/contents":                  `{"content":"shared"}`,
-		"/suppressions":              `{"channel":"EMAIL","address":"gone"}`,
-		"/suppressions/search":       `{}`,
-		"/suppressions/remove":       `{"address":"gone"}`,
-		"/policies/{category}":       `{}`,
-		"/limits/defaults":           `{}`,
-		"/tenants/{tenant}/limits":   `{}`,
-		"/notifications/batch":       `{"notifications":[` + one + `]}`,
-		"/notifications/retry":       `{"status":"FAILED","recipient":"{recipient}"}`,
-		"/notifications/search":      `{"recipient":"{recipient}"}`,
-		"/redrives":                  `{"status":"FAILED","recipient":"{recipient}","dryRun":true}`,
-		"/notifications/{id}/reveal": `{"reason":"ticket"}`,
-		"/notifications/cancel":      `{"recipient":"{recipient}","until":"` + c.prepared + `"}`,
-		"/recipients/erase":          `{"recipient":"{recipient}"}`,
+		"/notifications":               one,
+		"/contents":                    `{"content":"shared"}`,
+		"/suppressions":                `{"channel":"EMAIL","address":"gone"}`,
+		"/suppressions/search":         `{}`,
+		"/suppressions/remove":         `{"address":"gone"}`,
+		"/policies/{category}":         `{}`,
+		"/policies/{category}/dry-run": `{}`,
+		"/limits/defaults":             `{}`,
+		"/tenants/{tenant}/limits":     `{}`,
+		"/notifications/batch":         `{"notifications":[` + one + `]}`,
+		"/notifications/retry":         `{"status":"FAILED","recipient":"{recipient}"}`,
+		"/notifications/search":        `{"recipient":"{recipient}"}`,
+		"/redrives":                    `{"status":"FAILED","recipient":"{recipient}","dryRun":true}`,
+		"/notifications/{id}/reveal":   `{"reason":"ticket"}`,
+		"/notifications/cancel":        `{"recipient":"{recipient}","until":"` + c.prepared + `"}`,
+		"/recipients/erase":            `{"recipient":"{recipient}"}`,
 
 		"/notifications/cancel-by-key": `{"idempotencyKey":"{key}"}`,
 

@@ -79,7 +79,7 @@ func (a *apiHandler) batchEndpoint() endpoint {
 			maxBytes: max(maxBatchBytes, a.maxScheduleBytes()), batch: true,
 		},
 		successes: []success{{status: http.StatusOK, doc: "One result for each notification, in order", body: resultsBody{}}},
-		serve:     a.scheduleBatch,
+		serve:     a.scheduleBatch, warns: true,
 	}
 }
 

@@ -19,7 +19,8 @@ const (
 
 	declaredSQL = `
 select o.what, o.reason from @operations o where o.category collate "C" = $1 and o.actor = '` + openActor + `' order by o.id`
-	defaultPolicySQL = `select p.rules::text from @category_policies p where p.override = false and p.tenant = '' and p.category = $1`
+	defaultPolicySQL = `
+select p.rules::text, coalesce(p.expire_after_seconds, 0) from @category_policies p where p.override = false and p.tenant = '' and p.category = $1`
 )
 
 // declarationOf identifies a value in the audit log. If a release changed the JSON of an old value, a restart would undo operators'
@@ -69,7 +70,7 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 		})
 	}
 	if err == nil {
-		err = c.query(ctx, q, defaultPolicySQL, []any{name}, []any{&row.Rules}, func() error {
+		err = c.query(ctx, q, defaultPolicySQL, []any{name}, []any{&row.Rules, &row.ExpireAfterSeconds}, func() error {
 			storedPolicy = declarationOf(policy.Decode(row).Rules)
 			return nil
 		})

@@ -183,6 +183,9 @@ func (c *Client) checkDeclaration(name string, d Declaration) error {
 		if err := cmp.Or(checkServed(field+"Channel", v.Channel, c.channels), checkServed(field+"Fallback", v.Fallback, c.channels)); err != nil {
 			return err
 		}
+		if p := d.Policy; p != nil && p.ExpireAfter > 0 && v.Digest >= p.ExpireAfter {
+			return invalid(field+"Digest", "must be shorter than Policy.ExpireAfter, or its items expire before they are sent")
+		}
 		used = slices.Concat(used, covered(v.Channel, c.channels), covered(v.Fallback, c.channels))
 	}
 	return cmp.Or(c.checkPolicy(d.Policy), c.checkFiles(name, d.Templates, used))

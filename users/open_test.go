@@ -94,6 +94,7 @@ func TestOpenRefusesWhatCannotWork(t *testing.T) {
 		`news\].Policy.*is required`:                     func(_ *setup, d *declaration) { d.Policy = nil },
 		`Policy.Unsubscribe.*requires Config.URL`:        func(s *setup, _ *declaration) { s.Config.URL = "" },
 		`Policy.Unsubscribe.*essential`:                  func(_ *setup, d *declaration) { d.Policy.Essential = true },
+		`Via\[1\].Digest.*ExpireAfter`:                   func(_ *setup, d *declaration) { d.Via[1].Digest, d.Policy.ExpireAfter = time.Hour, time.Hour },
 		`Policy.Limits\[0\].Channel.*did you mean "PUSH"`: func(_ *setup, d *declaration) {
 			d.Policy.Limits = []notifyq.CategoryLimit{{Max: 1, Window: time.Hour, Channel: "push"}}
 		},
@@ -263,6 +264,18 @@ func TestARestartKeepsAnOperatorsChange(t *testing.T) {
 	require.NoError(t, err)
 	requireStored("", "", "deletions stay too")
 	require.Regexp(t, `category "news" differs.*policy "news" differs`, warnings())
+}
+
+func TestDeclaredExpiryIsStoredOnce(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	for _, after := range []time.Duration{0, time.Hour, time.Hour, 0} {
+		app := openApp(t, db, func(_ *users.Setup, d *users.Declaration) { d.Policy.ExpireAfter = after })
+		stored, err := app.Queue.Policies().Get(t.Context(), "news")
+		require.NoError(t, err)
+		require.Equal(t, after, stored.ExpireAfter)
+	}
+	require.Len(t, audited(t, openApp(t, db).Queue), 4)
 }
 
 func TestCategoryChangesAreAuditedOnce(t *testing.T) {

@@ -180,6 +180,9 @@ func describeCancelling(s *jobState) Cause {
 }
 
 func describeExpired(s *jobState) Cause {
+	if s.ExpiresByPolicy {
+		return Cause{Text: s.expiredText() + " Its category's policy sets that time. A worker will end it.", Advice: s.sendAgain()}
+	}
 	return Cause{Text: s.expiredText() + " The next maintenance run on any worker will end it.", Advice: s.sendAgain()}
 }
 

@@ -221,7 +221,8 @@ func (s *jobState) notDueCode() CauseCode {
 		return code
 	case job.DigestWindow > 0:
 		return CauseDigestWindow
-	case !s.SlotAt.IsZero(), store.DeferredPastExpiry(job.NextAttemptAt, job.ExpiresAt):
+	case !s.SlotAt.IsZero(), store.DeferredPastExpiry(job.NextAttemptAt, job.ExpiresAt),
+		s.ExpiresByPolicy && job.NextAttemptAt.Sub(job.ExpiresAt).Round(time.Second) == time.Second: // only a stored expiry gives the exact time
 		return CauseRateLimited
 	case s.unanswered(), job.AttemptCount > 0, !s.justRedriven() && job.LastError != "" && job.NextAttemptAt.After(job.ScheduledAt):
 		return CauseRetry

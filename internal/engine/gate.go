@@ -17,13 +17,19 @@ func (j *Job) needsCheck(now time.Time) bool {
 
 // verdictOutdated is always true after an unknown outcome, because a report can arrive at any moment.
 func (j *Job) verdictOutdated(now time.Time) bool {
-	return j.InDoubt || now.Sub(j.checkedAt) > gate.MaxAge
+	return j.InDoubt || now.Sub(j.checkedAt) > gate.MaxAge || j.pastPolicyExpiry(now)
+}
+
+// pastPolicyExpiry reports whether j may have expired since its check. A renewal of its lease sees only a stored expiry.
+func (j *Job) pastPolicyExpiry(now time.Time) bool {
+	return j.ExpiresByPolicy && j.channel.clock.Elapsed(j.claimedAt, now) >= j.ExpiresIn
 }
 
 // takeRecheck reports whether j's verdict became too old while it was starting, for example in a frozen process. It does so
 // only once, or a slow database would keep the job from ever starting.
 func (j *Job) takeRecheck(now time.Time) bool {
-	if j.rechecked || (now.Sub(j.checkedAt) <= gate.MaxAge && !j.resolutionOutdated(now)) || !j.channel.checks.Apply(j.Claimed) {
+	if j.rechecked || (now.Sub(j.checkedAt) <= gate.MaxAge && !j.resolutionOutdated(now) && !j.pastPolicyExpiry(now)) ||
+		!j.channel.checks.Apply(j.Claimed) {
 		return false
 	}
 	j.rechecked = true

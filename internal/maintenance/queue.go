@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -54,7 +55,7 @@ type Changes struct{ Requeued, DeadLettered, Expired, Redriven, Resumed int }
 func (q Queue) Tasks() []Task {
 	return []Task{
 		{Name: "recovery", Every: q.Every, Step: q.recover},
-		{Name: "expiry", Every: q.Every, Step: q.expire},
+		{Name: "expiry", Every: q.Every, Step: q.expiry()},
 		{Name: "redrives", Every: q.Every, Step: q.redrive, Wake: q.NewRedrive},
 		{Name: "sweeps", Every: q.Every, Step: q.sweep, Wake: q.NewSweep},
 		{Name: "cancellations", Every: 10 * q.Every, Step: q.prune("worker.group_failed", q.Store.CancelMarked)},
@@ -91,17 +92,43 @@ func (q Queue) recover(ctx context.Context) time.Duration {
 	return Idle
 }
 
-// expire fails pending jobs that are past their expiry.
-func (q Queue) expire(ctx context.Context) time.Duration {
+// expiry also scans the queue for jobs that are past their policy's expiry, which no index has. Each step continues the scan
+// for a hundredth of the interval. If it finds any, the next step follows soon and ends them.
+func (q Queue) expiry() func(context.Context) time.Duration {
+	var after uuid.UUID
+	return func(ctx context.Context) time.Duration {
+		if !q.expire(ctx) {
+			return Idle
+		}
+		wait, began := Idle, time.Now()
+		q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
+			stale, next, err := q.Store.FindStale(ctx, q.Pool, after, 4*batch)
+			if after = next; err == nil && stale != nil {
+				if err = q.Store.MarkExpired(ctx, q.Pool, stale); err == nil {
+					wait = q.Every / 100
+				}
+			}
+			if next == uuid.Nil || time.Since(began) > q.Every/100 {
+				return 0, err
+			}
+			return limit, err
+		})
+		return wait
+	}
+}
+
+// expire fails pending jobs that are past their stored expiry, and reports whether any policy has an expiry.
+func (q Queue) expire(ctx context.Context) (byPolicy bool) {
 	q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
-		expired, err := q.Store.Expire(ctx, q.Pool, limit, q.Events)
+		expired, inUse, err := q.Store.Expire(ctx, q.Pool, limit, q.Events)
+		byPolicy = inUse
 		q.Changed(Changes{Expired: len(expired)})
 		for _, id := range expired {
 			q.Logger.Warn("job.fail", "jobId", id, "reason", "expired")
 		}
 		return len(expired), err
 	})
-	return Idle
+	return byPolicy
 }
 
 // sweepWorkers marks workers that stopped without deregistering as offline. It also notices if none publishes request events.

@@ -439,11 +439,13 @@ with waiting as materialized (
 ), gaps as (
     select id, due, due - greatest(lag(due, 1, due) over (order by due, id), last_redriven_at) as gap from waiting
 ), planned as materialized (
-    select id, statement_timestamp() + sum(gap) over (order by due, id) as due from gaps
+    select id, statement_timestamp() + sum(gap) over (order by due, id) as due,
+           case when ` + anyExpireAfterSQL + ` then (select ` + expirySQL + ` from @notifications n where n.id = gaps.id) end as expiry
+      from gaps
 ), moved as (
     update @notification_queue q set next_attempt_at = p.due
       from planned p
-     where q.id = any(array[p.id]) and p.due > q.next_attempt_at and (q.expires_at is null or q.expires_at > p.due)
+     where q.id = any(array[p.id]) and p.due > q.next_attempt_at and (coalesce(q.expires_at, p.expiry) > p.due) is not false
     returning q.next_attempt_at, q.last_redriven_at, q.tenant
 )
 update @redrives r

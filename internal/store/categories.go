@@ -23,6 +23,8 @@ type Policy struct {
 	PolicyKey
 	Rules     string // JSON; see package category
 	UpdatedAt time.Time
+	// ExpireAfterSeconds has its own column, which SetPolicy fills from the rules.
+	ExpireAfterSeconds int64
 }
 
 const auditPolicySQL = `, operation as (
@@ -33,9 +35,10 @@ select count(*) from changed`
 
 var setPolicySQL = register(`
 with changed as (
-    insert into @category_policies as p (override, tenant, category, rules, updated_at)
-    values ($1, $2, $3, $6::text::jsonb, statement_timestamp())
-    on conflict (override, tenant, category) do update set rules = excluded.rules, updated_at = excluded.updated_at
+    insert into @category_policies as p (override, tenant, category, rules, expire_after_seconds, updated_at)
+    values ($1, $2, $3, $6::text::jsonb - 'expireAfterSeconds', ($6::text::jsonb ->> 'expireAfterSeconds')::integer, statement_timestamp())
+    on conflict (override, tenant, category) do update
+       set rules = excluded.rules, expire_after_seconds = excluded.expire_after_seconds, updated_at = excluded.updated_at
     returning p.override, p.tenant, p.category
 )`+auditPolicySQL, "{what}", "set_policy")
 
@@ -65,7 +68,7 @@ func (s *Store) AuditCategory(ctx context.Context, tx Querier, what, category st
 	return err
 }
 
-const selectPoliciesSQL = `select p.override, p.tenant, p.category, p.rules::text, p.updated_at from @category_policies p`
+const selectPoliciesSQL = `select p.override, p.tenant, p.category, p.rules::text, p.updated_at, coalesce(p.expire_after_seconds, 0) from @category_policies p`
 
 var policyKeyColumns = columns[PolicyKey]{
 	{"override", "boolean", of(func(k *PolicyKey) pgtype.Bool { return boolean(k.Override) })},
@@ -103,7 +106,7 @@ func (s *Store) readPolicies(ctx context.Context, pool *pgxpool.Pool, st stateme
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(st), args...).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (p Policy, err error) {
-				err = row.Scan(&p.Override, &p.Tenant, &p.Category, &p.Rules, timeScanner{&p.UpdatedAt})
+				err = row.Scan(&p.Override, &p.Tenant, &p.Category, &p.Rules, timeScanner{&p.UpdatedAt}, &p.ExpireAfterSeconds)
 				return p, err
 			})
 			return err

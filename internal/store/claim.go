@@ -93,6 +93,7 @@ type Claimed struct {
 	Blamed                                   int  // job-specific failures while other jobs succeeded; 0 before the sixth attempt
 	NextAttemptAt, FirstAttemptAt            time.Time
 	ExpiresIn                                time.Duration // 0: never
+	ExpiresByPolicy                          bool          // a check has set ExpiresIn
 	TriedFor                                 time.Duration // since the first attempt of this redrive generation began; 0 for that attempt
 	RefusedFor                               time.Duration // since its current run of account errors began; 0: there is none
 	Overdue                                  time.Duration // since it was due, ignoring later holds; may be 0 for a first attempt

@@ -12,6 +12,8 @@ import (
 
 // Situation is a job and the state that explains it. Fields that do not apply are zero.
 type Situation struct {
+	ExpiresByPolicy bool // Job.ExpiresAt is derived from the current policy
+
 	Job       Job
 	Now       time.Time // by the database's clock
 	Workers   []KnownWorker
@@ -122,6 +124,11 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.Now, timeScanner{&at.LockedAt}, timeScanner{&at.PausedAt}, &at.PausedWith, &at.PausedBy.Actor, &at.PausedBy.Reason,
 				timeScanner{&at.SlotAt}, &at.Ahead, &at.Unanswered, &at.Resumable, &at.Subqueue)
+		})
+		s.queueExpiries(b, []uuid.UUID{id}, func(_ uuid.UUID, e Expiry) {
+			if j := &at.Job; j.ExpiresAt.IsZero() && j.Status != StatusSent && j.Status != StatusCancelled {
+				j.ExpiresAt, at.ExpiresByPolicy = e.At, !e.At.IsZero()
+			}
 		})
 		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.LastUnknown, &at.Proven, &at.InDoubt)

@@ -137,7 +137,7 @@ select b.position - 1, x.id, x.bytes
         and coalesce(n.user_id, '') = b.user_id and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
         and case when q.cancel_reason is null
                  then n.id = b.item or {endpoint} = coalesce((select {endpoint} from @notifications n where n.id = b.item), '') end
-        and (n.expires_at is null or n.expires_at > statement_timestamp())
+        and `+jobUnexpiredSQL+`
         and not exists (select from @groups g
                          where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name
                            and (g.paused_at is not null or n.id <= g.cancel_through) offset 0)
@@ -247,7 +247,7 @@ with mine as materialized (
     select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
-       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true, n.scheduled_at, n.expires_at
+       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true, n.scheduled_at, ` + expirySQL + `
   from mine join @notifications n on n.id = any(array[mine.id])`)
 
 // LockDigestItems locks the items that have not been cancelled meanwhile, and returns them in ID order.

@@ -288,7 +288,7 @@ with over as materialized (
      limit $1
        for update of q skip locked
 ), {end}, delivery as ({deliveries})
-select id from gone where status = {failed}`, "{deliveries}", fanOutGoneSQL("status", "reason"), "{end}", ending{
+select array(select id from gone where status = {failed}), `+anyExpireAfterSQL, "{deliveries}", fanOutGoneSQL("status", "reason"), "{end}", ending{
 	rows: `using over where q.id = any(array[over.id])`,
 	set: outcomeValues{
 		"status": `case when over.cancelled is null then {failed} else {cancelled} end`, "reason": `coalesce(over.cancelled, 'expired')`,
@@ -297,11 +297,11 @@ select id from gone where status = {failed}`, "{deliveries}", fanOutGoneSQL("sta
 	eventIf:  `$2`, skipExistingEvent: true,
 }.ctes())
 
-// Expire ends up to limit waiting jobs that have expired, and returns those that have failed.
-func (s *Store) Expire(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) ([]uuid.UUID, error) {
-	var ids []uuid.UUID
-	err := pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(expireSQL), limit, events).Query(collectIDs(&ids))
+// Expire ends up to limit waiting jobs that have expired, and returns those that have failed. byPolicy reports
+// whether any policy has an expiry, which saves a statement while none does.
+func (s *Store) Expire(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (ids []uuid.UUID, byPolicy bool, err error) {
+	err = pinned(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(expireSQL), limit, events).QueryRow(func(row pgx.Row) error { return row.Scan(&ids, &byPolicy) })
 	})
-	return ids, err
+	return ids, byPolicy, err
 }

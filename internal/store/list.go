@@ -32,6 +32,8 @@ type Filter struct {
 	Group, User   string // require Tenant
 	Category      string
 	DeliveryState string
+	// ScheduledUntil is exclusive.
+	ScheduledUntil time.Time
 	// Found holds jobs of the tenant that a search has already read. If it is not empty, only these jobs and the jobs of
 	// RecipientKeys, Addresses and FoundUsers can match.
 	Found      []Job
@@ -46,11 +48,14 @@ func (f Filter) matches(j *Job) bool {
 		(f.Group == "" || f.Group == j.Group) && (f.User == "" || f.User == j.User) && f.Created.contains(j.ID) && f.Error.matches(j.failure()) &&
 		(f.Error == ErrorFilter{} || j.Status != StatusSent || f.Status != nil) &&
 		(f.Category == "" || f.Category == j.Category) && (f.DeliveryState == "" || f.DeliveryState == j.DeliveryState) &&
+		(f.ScheduledUntil.IsZero() || j.ScheduledAt.Before(f.ScheduledUntil)) &&
 		(f.ProviderID == "" || slices.Contains(f.providerIDs(), j.ProviderID))
 }
 
 // byJobRow reports whether f has a filter that no index covers and only the table of notifications can check.
-func (f Filter) byJobRow() bool { return f.Category != "" || f.DeliveryState != "" }
+func (f Filter) byJobRow() bool {
+	return f.Category != "" || f.DeliveryState != "" || !f.ScheduledUntil.IsZero()
+}
 
 // providerIDs returns ProviderID with and without angle brackets, because mail logs show message IDs in both ways.
 func (f Filter) providerIDs() []string {
@@ -203,7 +208,7 @@ with job as materialized (
             and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason, o.warning) collate "C" ilike $8)
             and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or n.group_name is not distinct from $10)
             and ($11::text is null or n.category = $11) and ($12::text is null or n.delivery_state = $12)
-            and ($13::text is null or n.user_id is not distinct from $13)
+            and ($13::text is null or n.user_id is not distinct from $13) and ($14::timestamptz is null or n.scheduled_at <= $14)
          offset 0) found
      where page.candidate
      order by {order}
@@ -258,6 +263,7 @@ func (f Filter) candidate(w indexScan) string {
 	add(f.Channel != nil && !outcomes, "x.channel = $7::text")
 	add(f.Category != "" && w.table == "@notifications", "x.category = $11::text")
 	add(f.DeliveryState != "" && w.table == "@notifications", "x.delivery_state = $12::text")
+	add(!f.ScheduledUntil.IsZero() && w.table == "@notifications", "x.scheduled_at <= $14::timestamptz")
 	add(f.Error != ErrorFilter{} && queue, `concat(x.last_error, x.error_code) collate "C" ilike $8::text`)
 	add(f.Error != ErrorFilter{} && outcomes, `concat(x.last_error, x.error_code, x.reason, x.warning) collate "C" ilike $8::text`)
 	add(f.ProviderID != "" && outcomes, "x.provider_id = any($9::text[])")
@@ -400,7 +406,7 @@ func (p Page) coarseCursor(before uuid.UUID) uuid.UUID {
 func (s *Store) list(f Filter, w indexScan, before uuid.UUID, read, limit int) (sql string, args []any) {
 	return s.listText(w, f.candidate(w)), []any{
 		pgUUID(before), read, limit + 1, f.Tenant, f.RecipientKey, f.Status, f.Channel, optional(f.Error.like()), f.providerIDs(),
-		optional(f.Group), optional(f.Category), optional(f.DeliveryState), optional(f.User),
+		optional(f.Group), optional(f.Category), optional(f.DeliveryState), optional(f.User), optionalTime(f.ScheduledUntil),
 	}
 }
 

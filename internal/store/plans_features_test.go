@@ -53,7 +53,7 @@ func (p *planTables) digestPlans() map[string]planned {
 		"held": {sql: p.store.sql(heldClaimsSQL), args: []any{ids, ids}, reads: []string{"notification_queue_pkey"}},
 		"items": {
 			sql: p.store.sql(findDigestItemsSQL), args: digestBucketColumns.args([]DigestBucket{{RecipientKey: "ann", Channel: "EMAIL"}}, planBatch),
-			reads: []string{"notifications_digest_items", "notifications_pkey", "notification_queue_pkey", "groups_pkey"},
+			reads: []string{policyByKey, policyExpiry, "notifications_digest_items", "notifications_pkey", "notification_queue_pkey", "groups_pkey"},
 		},
 		"addresses": {
 			sql: p.store.sql(otherAddressesSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}),
@@ -64,7 +64,7 @@ func (p *planTables) digestPlans() map[string]planned {
 			reads: []string{"notifications_user_items", "notification_queue_pkey", "notifications_pkey"}, sorts: 1,
 		},
 		"split": {sql: p.store.sql(splitBucketsSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}), reads: []string{"notifications_user"}},
-		"lock":  {sql: p.store.sql(lockDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "notifications_pkey"}},
+		"lock":  {sql: p.store.sql(lockDigestItemsSQL), args: []any{ids}, reads: []string{policyByKey, policyExpiry, "notification_queue_pkey", "notifications_pkey"}},
 		"place": {sql: p.store.sql(placeDigestsSQL), args: []any{ids, slices.Repeat([]time.Time{time.Now()}, len(ids))}, reads: []string{"notification_queue_pkey"}},
 		"drop":  {sql: p.store.sql(dropDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "worker_options_pkey"}},
 		"end":   {sql: p.store.sql(endDigestItemsSQL), args: []any{ids, ids}, reads: []string{"notification_queue_pkey", "notifications_pkey", optionsByName}},
@@ -112,13 +112,18 @@ func (p *planTables) checkGroups(t *testing.T) {
 
 func (p *planTables) policyPlans() map[string]planned {
 	const policies, waiting, byJob, byKey = "category_policies_pkey", "notification_queue_policy", "category_usage_pkey", "category_usage_key"
+	expiry := []string{policies, "category_policies_expiry", "notification_queue_pkey", "notifications_pkey"}
 	ids, now := uuids(p.ids()), time.Now()
 	readings := usageReadingColumns.args([]UsageReading{{Key: hotKey, Window: time.Hour, Latest: 3}})
 	first := firstUsageArgs([]FirstAdmission{{JobID: anID, Channel: "EMAIL", Usage: &Usage{}}}, time.Hour, 0)
 	return map[string]planned{
-		"load":  {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}, true), reads: []string{policies}},
-		"list":  {sql: p.store.sql(listPoliciesSQL), args: []any{false, "", "", "a", planBatch}, reads: []string{policies}},
-		"waits": {sql: p.store.sql(policyWaitsSQL), args: []any{"", planBatch}, reads: []string{waiting}},
+		"load":          {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}, true), reads: []string{policies}},
+		"list":          {sql: p.store.sql(listPoliciesSQL), args: []any{false, "", "", "a", planBatch}, reads: []string{policies}},
+		"waits":         {sql: p.store.sql(policyWaitsSQL), args: []any{"", planBatch}, reads: []string{waiting}},
+		"expiries":      {sql: p.store.sql(expiriesSQL), args: []any{ids}, reads: expiry},
+		"mark expired":  {sql: p.store.sql(markExpiredSQL), args: []any{ids}, reads: expiry},
+		"find stale":    {sql: p.store.sql(findStaleSQL), args: []any{pgUUID(anID), planBatch}, reads: expiry},
+		"expire afters": {sql: p.store.sql(expireAftersSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}), reads: expiry[:2]},
 		"wake": {
 			sql: p.store.sql(endPolicyWaitsSQL), args: []any{[]string{"category a"}, planBatch}, reads: []string{"notification_queue_pkey", waiting, "notifications_pkey"},
 		},

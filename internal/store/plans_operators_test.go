@@ -25,7 +25,7 @@ func (p *planTables) operatorPlans() map[string]planned {
 	id, by := pgUUID(anID), []any{"actor", "reason"}
 	all := map[string]planned{
 		"cancel":      {sql: p.store.sql(cancelSQL), args: append([]any{id, none}, by...), reads: []string{queueByID, slotByID, optionsByName}},
-		"redrive":     {sql: p.store.sql(redriveSQL), args: append([]any{id, none}, by...), reads: []string{outcomeByID, jobByID, "notification_attempts_pkey"}},
+		"redrive":     {sql: p.store.sql(redriveSQL), args: append([]any{id, none}, by...), reads: []string{policyByKey, policyExpiry, outcomeByID, jobByID, "notification_attempts_pkey"}},
 		"cancel many": {sql: p.store.sql(cancelManySQL), args: []any{uuids(p.ids()), none, "actor", "reason", true}, reads: []string{queueByID, slotByID, optionsByName}},
 		"send now":    {sql: p.store.sql(sendNowSQL), args: append([]any{id, none}, by...), reads: []string{queueByID}},
 		"named forms": {sql: p.store.sql(namedFormsSQL), args: []any{"ann@example.com", none}, reads: []string{"notifications_named_recipient"}},
@@ -88,10 +88,10 @@ func (p *planTables) tenantPlans(tenant *string) map[string]planned {
 	plans := map[string]planned{
 		"redrive many": {
 			sql: p.store.sql(redriveManySQL), args: append(bulk.scope(), uuids(p.ids()), micros(time.Second), "actor", "reason"),
-			reads: []string{outcomeByID, jobByID, "operations_paced", "notification_attempts_pkey"},
+			reads: []string{policyByKey, policyExpiry, outcomeByID, jobByID, "operations_paced", "notification_attempts_pkey"},
 		},
-		"find redrivable":       {sql: found, args: foundArgs, sorts: 1, reads: []string{ended, outcomeByID, jobByID}},
-		"find those of one":     {sql: foundTo, args: foundToArgs, sorts: 1, reads: []string{recipient, outcomeByID, jobByID}},
+		"find redrivable":       {sql: found, args: foundArgs, sorts: 1, reads: []string{policyByKey, policyExpiry, ended, outcomeByID, jobByID}},
+		"find those of one":     {sql: foundTo, args: foundToArgs, sorts: 1, reads: []string{policyByKey, policyExpiry, recipient, outcomeByID, jobByID}},
 		"length of recipient's": {sql: length, args: lengthArgs, reads: []string{recipient}},
 		"find withdrawable": {
 			sql: e.text(p.store, findWithdrawableSQL, "$4"), args: e.args(pgUUID(uuid.Nil), planBatch), reads: []string{recipient, outcomeByID},
@@ -121,13 +121,13 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 	of := " of " + tenantName(tenant)
 	return map[string]planned{
 		"find chosen" + of: {
-			sql: found, args: foundArgs, reads: []string{ended, outcomeByID, jobByID}, bounds: map[string]string{ended: "ROW(status, id) > ROW("},
+			sql: found, args: foundArgs, reads: []string{policyByKey, policyExpiry, ended, outcomeByID, jobByID}, bounds: map[string]string{ended: "ROW(status, id) > ROW("},
 		},
-		"latest failures" + of: {sql: failures, args: failureArgs, reads: []string{ended, jobByID, outcomeByID}},
+		"latest failures" + of: {sql: failures, args: failureArgs, reads: []string{policyByKey, policyExpiry, ended, jobByID, outcomeByID}},
 		"redrive step" + of: {
 			sql:   p.store.sql(stepRedriveSQL),
 			args:  append(choice.scope(), uuids(p.ids()), micros(time.Second), optionalTime(time.Now()), optionalTime(time.Now()), "actor", "reason", id),
-			reads: []string{outcomeByID, jobByID, "notification_attempts_pkey"},
+			reads: []string{policyByKey, policyExpiry, outcomeByID, jobByID, "notification_attempts_pkey"},
 		},
 		"catch up": { // sorts only the given jobs
 			sql: p.store.sql(catchUpSQL), args: []any{uuids(p.ids())}, reads: []string{"notification_queue_pkey", "redrives_pkey"}, sorts: 1,

@@ -39,6 +39,8 @@ const (
 	// optionsByName is read by every statement that ends a job.
 	optionsByName = "worker_options_pkey"
 	ctidScan      = "Tid Scan on notification_queue"
+	// expirySQL reads these.
+	policyByKey, policyExpiry = "category_policies_pkey", "category_policies_expiry"
 )
 
 // planModes lists custom and generic plans, because PostgreSQL may choose either.

@@ -16,7 +16,7 @@ import (
 const sendableSQL = `n.erased_at is null and n.sensitive is null and n.withdrawn is null and not ` + supersededSQL
 
 // canRequeueSQL is true if nothing but its status could keep the job with outcome o and notification n from a redrive.
-const canRequeueSQL = `o.reason is distinct from 'expired' and (n.expires_at is null or n.expires_at > statement_timestamp())
+const canRequeueSQL = `o.reason is distinct from 'expired' and ` + jobUnexpiredSQL + `
        and ` + sendableSQL + ` and o.redrive_count < {max_redrives}`
 
 // selectFinishedSQL selects what a redrive copies to the queue. A job stays with a provider that may have accepted it. Earlier

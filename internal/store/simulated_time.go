@@ -131,7 +131,7 @@ select count(*)
    and (q.status = {processing} or q.channel || ' ' || (q.priority = {high})::text || ' ' || q.tenant <> all($3::text[])
         and not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null)
         and ($4::boolean or strpos(q.subqueue, '` + resolveMark + `') = 0) and ($5::boolean or strpos(q.subqueue, '` + prepareMark + `') = 0))
-    or q.status = {pending} and q.expires_at <= statement_timestamp()
+    or q.status = {pending} and exists (select from @notifications n where n.id = q.id and not ` + jobUnexpiredSQL + `)
     or exists (select from @groups g where g.sweep_after is not null)`)
 
 // DueSoon counts the channels' jobs that are claimed or due within d, and the jobs that expiry or a group's sweep may

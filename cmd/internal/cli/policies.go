@@ -4,24 +4,27 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
 func policiesCommand() command {
 	return command{
-		name: "policies", args: "[show|set|delete CATEGORY]", summary: "list or change the limits and quiet hours of categories",
+		name: "policies", args: "[show|set|delete CATEGORY]", summary: "list or change the limits, quiet hours and expiry of categories",
 		more: "set replaces the whole policy. show prints the policy in effect, in the format that set reads:\n" +
-			`  {"limits": [{"max": 2, "windowSeconds": 86400}], "unsubscribe": true,` + "\n" +
+			`  {"limits": [{"max": 2, "windowSeconds": 86400}], "unsubscribe": true, "expireAfterSeconds": 172800,` + "\n" +
 			`   "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`,
 		example: "notifyq policies show marketing -tenant acme",
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			tenant := flags.String("tenant", "", "use this `tenant`'s override instead of the default")
 			given := flags.String("policy", "", "the policy to set: `JSON`, @FILE, or - for standard input")
+			dryRun := flags.Bool("dry-run", false, "with set: count the pending jobs that would expire, without storing the policy")
 			return func(s *session, ctx context.Context, args []string) error {
 				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
@@ -32,6 +35,9 @@ func policiesCommand() command {
 				}
 				if (len(args) > 0 && args[0] == "set") != (*given != "") {
 					return usageError("set and -policy must be used together")
+				}
+				if *dryRun {
+					return s.dryRunPolicy(ctx, args, query, *given)
 				}
 				if len(args) == 0 {
 					return s.listPolicies(ctx, query)
@@ -59,9 +65,13 @@ func (s *session) listPolicies(ctx context.Context, query url.Values) error {
 	if err != nil {
 		return err
 	}
-	header := []column{{name: "CATEGORY"}, {name: "POLICY"}, {name: "LIMITS"}, {name: "QUIET PERIODS"}, {name: "UNSUBSCRIBE"}, {name: "UPDATED"}}
+	header := []column{{name: "CATEGORY"}, {name: "POLICY"}, {name: "LIMITS"}, {name: "QUIET PERIODS"}, {name: "UNSUBSCRIBE"}, {name: "UPDATED"}, {name: "EXPIRY"}}
 	return printItems(s, all, "No policies are stored.", header, func(p *storedPolicy) []string {
-		return []string{p.Category, p.kind(), strconv.Itoa(len(p.Limits)), strconv.Itoa(len(p.QuietHours)), strconv.FormatBool(p.Unsubscribe), s.ago(p.UpdatedAt.Time)}
+		var expiry string
+		if p.ExpireAfterSeconds > 0 {
+			expiry = (time.Duration(p.ExpireAfterSeconds) * time.Second).String()
+		}
+		return []string{p.Category, p.kind(), strconv.Itoa(len(p.Limits)), strconv.Itoa(len(p.QuietHours)), strconv.FormatBool(p.Unsubscribe), s.ago(p.UpdatedAt.Time), expiry}
 	})
 }
 
@@ -102,13 +112,35 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 	default:
 		rules := api.Policy{
 			Essential: p.Essential, Unsubscribe: p.Unsubscribe, Limits: p.Limits, QuietHours: p.QuietHours, TimeZone: string(p.TimeZone),
-			FallbackOnUndeliveredSeconds: p.FallbackOnUndeliveredSeconds,
+			FallbackOnUndeliveredSeconds: p.FallbackOnUndeliveredSeconds, ExpireAfterSeconds: p.ExpireAfterSeconds,
 		}
 		if raw, err = json.Marshal(rules); err == nil {
 			err = s.object(raw)
 		}
 	}
 	return err
+}
+
+func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Values, given string) error {
+	if given == "" || len(args) != 2 || args[1] == "" {
+		return usageError("-dry-run requires set and one category")
+	}
+	body, err := s.policyRequest(ctx, given, new("dry run"))
+	total := 0
+	for more := true; more && err == nil; {
+		var page api.PolicyDryRun
+		_, err = s.request(ctx, http.MethodPost, "/policies/"+url.PathEscape(args[1])+"/dry-run?"+query.Encode(), body, &page)
+		total, more = total+page.Expired, page.NextCursor != ""
+		query.Set("cursor", string(page.NextCursor))
+	}
+	if err != nil {
+		return err
+	}
+	if s.json {
+		return s.object(fmt.Appendf(nil, `{"expired":%d}`, total))
+	}
+	s.println("Pending jobs that would expire at once: " + number(total) + ". The policy was not stored.")
+	return nil
 }
 
 // policyRequest adds the reason to the policy's text. Decoding the policy would hide duplicate members from the API.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -10,7 +11,7 @@ func TestPoliciesShowPrintsWhatSetReads(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)
 	const policy = `{"unsubscribe":true,"limits":[{"max":2,"windowSeconds":60}],"quietHours":[{"from":"21:00","until":"08:00"}],"timeZone":"UTC",
-		"fallbackOnUndeliveredSeconds":90}`
+		"fallbackOnUndeliveredSeconds":90,"expireAfterSeconds":600}`
 	l.ok(t, "policies", "set", "news", "-policy", "\ufeff\r\n "+policy+"\r\n", "-reason", "r")
 	l.ok(t, "policies", "set", "news", "-policy", "{ }", "-tenant", "acme", "-reason", "r")
 	require.Contains(t, l.ok(t, "policies"), `override of "acme"`)
@@ -21,4 +22,20 @@ func TestPoliciesShowPrintsWhatSetReads(t *testing.T) {
 	require.Equal(t, exitUsage, l.run(t, "policies", "delete", "news", "-tenant", "", "-reason", "r").code)
 	require.JSONEq(t, policy, l.ok(t, "policies", "show", "news", "-tenant", "acme"))
 	require.Equal(t, exitNotFound, l.run(t, "policies", "show", "other").code)
+}
+
+func TestStaleJobsAreCountedAndCancelled(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	for _, key := range []string{"stale", "fresh"} {
+		l.ok(t, "send", "ann@example.com", "-payload", `{"subject":"Hi","text":"Hi"}`, "-category", "news", "-key", key)
+	}
+	l.exec(t, `update @notifications set created_at = now() - interval '2 h', scheduled_at = now() - interval '2 h' where idempotency_key = 'stale'`)
+	require.JSONEq(t, `{"expired":1}`, l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":3600}`, "-dry-run", "-o", "json"))
+	require.Equal(t, exitNotFound, l.run(t, "policies", "show", "news").code)
+	require.Equal(t, exitUsage, l.run(t, "policies", "delete", "news", "-dry-run", "-reason", "r").code)
+	require.Equal(t, exitUsage, l.run(t, "cancel", "-category", "news", "-scheduled-until", "", "-yes", "-reason", "r").code)
+	hourAgo := time.Now().Add(-time.Hour).Format(time.RFC3339)
+	require.NotContains(t, l.ok(t, "list", "-scheduled-until", hourAgo, "-o", "json"), "fresh")
+	require.Contains(t, l.ok(t, "cancel", "-scheduled-until", hourAgo, "-yes", "-reason", "r"), "1 job")
 }

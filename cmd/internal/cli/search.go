@@ -37,7 +37,7 @@ func (j *job) endedAt() time.Time {
 type filter api.Search
 
 // filterFlags are the flags that bind registers.
-var filterFlags = []string{"channel", "tenant", "user", "group", "category", "delivery-state", "since", "until", "error", "error-contains"}
+var filterFlags = []string{"channel", "tenant", "user", "group", "category", "delivery-state", "since", "until", "scheduled-until", "error", "error-contains"}
 
 // bind registers the filters that list and cancel share.
 func (f *filter) bind(flags *flag.FlagSet) {
@@ -49,6 +49,7 @@ func (f *filter) bind(flags *flag.FlagSet) {
 	flags.StringVar(&f.DeliveryState, "delivery-state", "", "filter by delivery `state`: delivered, bounced, complained or dropped")
 	bindTime(flags, &f.Since, "since", "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
 	bindTime(flags, &f.Until, "until", "only jobs created before this `time`")
+	bindTime(flags, &f.ScheduledUntil, "scheduled-until", "only jobs scheduled for before this `time`")
 	flags.StringVar(&f.Error, "error", "", "filter by last `error`, as shown by notifyq failures")
 	flags.StringVar(&f.ErrorContains, "error-contains", "", "filter by `text` within the error, or by error code")
 }
@@ -57,6 +58,9 @@ func (f *filter) bind(flags *flag.FlagSet) {
 func (f *filter) parseTimes(s *session) (err error) {
 	if f.Since, err = s.moment("-since", f.Since); err == nil {
 		f.Until, err = s.moment("-until", f.Until)
+	}
+	if err == nil {
+		f.ScheduledUntil, err = s.moment("-scheduled-until", f.ScheduledUntil)
 	}
 	return err
 }

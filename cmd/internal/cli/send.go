@@ -133,6 +133,9 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 		return s.object(raw)
 	}
 	s.println(j.ID + " is " + j.Status + ". To check on it: notifyq explain " + j.ID)
+	if j.Warning != "" {
+		s.warn("Warning: " + string(j.Warning))
+	}
 	if j.Replaced > 0 {
 		s.println("Cancelled " + count(j.Replaced, "earlier job") + " in the group.")
 	}

@@ -3,6 +3,7 @@
 package category
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -27,6 +28,8 @@ type Rules struct {
 	TimeZone    string                 `json:"timeZone,omitempty"`
 	// The SQL function fallback_verdict reads this and Essential.
 	FallbackOnUndeliveredSeconds int64 `json:"fallbackOnUndeliveredSeconds,omitempty"`
+	// ExpireAfterSeconds is stored in its own column, so it is not part of the revision.
+	ExpireAfterSeconds int64 `json:"expireAfterSeconds,omitempty"`
 }
 
 // Policy is a decoded row.
@@ -45,6 +48,7 @@ func Decode(row store.Policy) *Policy {
 	if json.Unmarshal([]byte(row.Rules), &p.Rules) != nil {
 		p.Rules, p.Err = Rules{}, fmt.Errorf("the stored policy of category %s is malformed", row.Category)
 	}
+	p.ExpireAfterSeconds = row.ExpireAfterSeconds
 	return p
 }
 
@@ -134,8 +138,9 @@ func inEffect(keys []store.PolicyKey, rows []store.Policy) map[store.PolicyKey]*
 	for _, k := range keys {
 		if def := found[store.PolicyKey{Category: k.Category}]; def != nil && (def.Essential || found[k] == nil) {
 			found[k] = def
-		} else if def != nil && def.Unsubscribe {
-			found[k].Unsubscribe = true // a tenant that only changes its quiet hours must not lose the links
+		} else if def != nil { // a tenant that only changes its quiet hours must not lose the links or the expiry
+			found[k].Unsubscribe = found[k].Unsubscribe || def.Unsubscribe
+			found[k].ExpireAfterSeconds = cmp.Or(found[k].ExpireAfterSeconds, def.ExpireAfterSeconds)
 		}
 	}
 	return found

@@ -119,7 +119,7 @@ func TestErasureByAddressCoversEvents(t *testing.T) {
 					Body: []byte(`{"a":1}`), Outbox: true,
 				}}))
 			}
-			_, err := h.store.Expire(t.Context(), h.Pool, 10, true)
+			_, _, err := h.store.Expire(t.Context(), h.Pool, 10, true)
 			require.NoError(t, err)
 			before(h)
 			copies := func(domain string) int {

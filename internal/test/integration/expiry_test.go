@@ -99,7 +99,7 @@ func TestRunningDeliveryIsNotExpired(t *testing.T) {
 	b.run(c)
 	c.next(t)
 	b.expire(id)
-	over, err := b.store.Expire(t.Context(), b.Pool, 10, false)
+	over, _, err := b.store.Expire(t.Context(), b.Pool, 10, false)
 	require.NoError(t, err)
 	require.Empty(t, over)
 	respondAll(t, results, 1, nil)

@@ -129,7 +129,7 @@ func TestFallbackIsDueAtTheDeadlineOrExpiry(t *testing.T) {
 	b.exec(`update @notification_queue set expires_at = now() where id = $1`, primary)
 	b.reachDeadline(fallback)
 	b.await(fallback, notifyq.StatusSent)
-	_, err = b.store.Expire(ctx, b.Pool, 10, false)
+	_, _, err = b.store.Expire(ctx, b.Pool, 10, false)
 	require.NoError(t, err)
 	require.Equal(t, notifyq.ReasonExpired, b.await(primary, notifyq.StatusFailed).Reason)
 }

@@ -409,7 +409,7 @@ func (m *model) expire(r *rapid.T) {
 			over = append(over, id)
 		}
 	}
-	got, err := m.b.store.Expire(m.ctx, m.b.Pool, 10, true)
+	got, _, err := m.b.store.Expire(m.ctx, m.b.Pool, 10, true)
 	require.NoError(r, err)
 	require.ElementsMatch(r, over, got)
 }

@@ -12,8 +12,8 @@ var causes = map[string]func(*ledger, *job) bool{
 	"":                     func(_ *ledger, j *job) bool { return j.Status == notifyq.StatusSent && j.sent() },
 	notifyq.ReasonReported: func(_ *ledger, j *job) bool { return j.reported((*report).proves) },
 	notifyq.ReasonDigested: func(_ *ledger, j *job) bool { return len(j.requests[0].jobs) == 2 },
-	notifyq.ReasonExpired: func(_ *ledger, j *job) bool {
-		return !j.ExpiresAt.IsZero() && !j.ExpiresAt.After(j.endedAt().Add(time.Second))
+	notifyq.ReasonExpired: func(l *ledger, j *job) bool {
+		return !j.ExpiresAt.IsZero() && !j.ExpiresAt.After(j.endedAt().Add(time.Second)) && l.explainsExpiry(j)
 	},
 	notifyq.ReasonRefused:   (*ledger).refused,
 	notifyq.ReasonExhausted: (*ledger).exhausted,

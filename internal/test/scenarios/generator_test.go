@@ -156,6 +156,7 @@ func generate(seed uint64) script {
 		g.add(g.pick("", "block", "start") + "\npurge tenant=" + g.pick(tenants...))
 	}
 	g.addAllowed()
+	g.addExpiries()
 	return g.script
 }
 

@@ -215,8 +215,10 @@ func noCallAfterWithdrawal(l *ledger, fail failFunc) {
 // forbids returns why the job must not be sent or built into a digest between the start of a run and t, or "".
 func (r *run) forbids(j *job, t time.Time) string {
 	switch {
-	case !j.ExpiresAt.IsZero() && j.ExpiresAt.Before(r.start.at):
+	case !j.ExpiresAt.IsZero() && j.ExpiresAt.Before(r.start.at) && (j.DigestSize > 0 || j.has("expires")): // a policy may have come later
 		return "has expired"
+	case r.always(func(s settings) bool { return s.stale(j, r.start.at) }):
+		return "is past its policy's expiry"
 	case r.always(func(s settings) bool { return s.paused(j) }):
 		return "is paused"
 	case r.always(func(s settings) bool { return s.quiet(j, r.start.at) && s.quiet(j, t) }):

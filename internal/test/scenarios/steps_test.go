@@ -483,6 +483,7 @@ func (r *runner) setPolicy(ctx context.Context, s step) error {
 	}
 	p := notifyq.Policy{Essential: s.has("essential"), TimeZone: "UTC", FallbackOnUndelivered: s.duration("undelivered")}
 	p.Unsubscribe = r.setup.has("links") && !p.Essential
+	p.ExpireAfter = s.duration("expire-after")
 	if from, until, ok := strings.Cut(s.text("quiet"), "-"); ok {
 		p.QuietHours = []notifyq.QuietHours{{From: from, Until: until, Channel: notifyq.Channel(s.text("quiet-on"))}}
 	}

@@ -9,6 +9,7 @@ type Policy struct {
 	TimeZone    string          `json:"timeZone,omitempty" doc:"The IANA time zone for notifications that have none. Required with quietHours"`
 
 	FallbackOnUndeliveredSeconds int `json:"fallbackOnUndeliveredSeconds,omitempty" minimum:"0" maximum:"2678400" doc:"How long a fallback waits for a report that its accepted primary was not delivered"`
+	ExpireAfterSeconds           int `json:"expireAfterSeconds,omitempty" minimum:"0" maximum:"31536000" doc:"Jobs without expiresAt expire this long after they were first due. An override without it keeps the default's"`
 
 	Reason string `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 }
@@ -42,6 +43,14 @@ type StoredPolicy struct {
 	UpdatedAt   Time            `json:"updatedAt"`
 
 	FallbackOnUndeliveredSeconds int `json:"fallbackOnUndeliveredSeconds" doc:"0 means that a primary's acceptance cancels its fallback"`
+	ExpireAfterSeconds           int `json:"expireAfterSeconds" doc:"0 means that the policy sets no expiry"`
+}
+
+// PolicyDryRun is the effect that a policy would have.
+type PolicyDryRun struct {
+	_          struct{} `additionalProperties:"true"`
+	Expired    int      `json:"expired" minimum:"0" doc:"The number of pending jobs that would expire at once"`
+	NextCursor Text     `json:"nextCursor" doc:"The cursor that continues the count, or null if it is complete"`
 }
 
 // Policies is one page of policies.

@@ -1,0 +1,70 @@
+package category
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// ExpiryCheck gives claims the expiry of their policies. It must be the first check, because the others read ExpiresIn.
+type ExpiryCheck struct{ Categories *Check }
+
+// Applies implements gate.Check.
+func (ExpiryCheck) Applies(job *store.Claimed) bool {
+	return job.Category != "" && (job.ExpiresIn == 0 || job.ExpiresByPolicy)
+}
+
+// Decide returns expired jobs to the queue, where maintenance ends them.
+func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+	c := e.Categories
+	policies, err := c.policies(ctx, jobs)
+	var ids, stale []uuid.UUID
+	for _, j := range jobs {
+		if p := policies[Key(j.Tenant, j.Category)].policy; j.ExpiresByPolicy || p != nil && p.ExpireAfterSeconds > 0 {
+			ids = append(ids, j.ID)
+		}
+	}
+	if err != nil || ids == nil {
+		return err
+	}
+	expiries, err := c.Store.Expiries(ctx, c.Pool, ids)
+	if err != nil {
+		return err
+	}
+	for _, j := range jobs {
+		switch expiry := expiries[j.ID]; {
+		case expiry.At.IsZero():
+			j.ExpiresIn, j.ExpiresByPolicy = 0, false
+		case expiry.At.After(expiry.Now):
+			j.ExpiresIn, j.ExpiresByPolicy = expiry.At.Sub(expiry.ClaimedAt), true
+		default:
+			stale, j.Verdict = append(stale, j.ID), gate.Verdict{Action: gate.Wait, Reason: store.WaitsForPolicy, Delay: time.Second}
+			if j.FallbackFor != uuid.Nil { // its primary's call may still make it unused
+				j.Reason = store.WaitsForFallback
+			}
+		}
+	}
+	return c.Store.MarkExpired(ctx, c.Pool, stale)
+}
+
+// CountExpired counts the jobs that would be past their policy's expiry if proposed were stored.
+func CountExpired(ctx context.Context, s *store.Store, pool *pgxpool.Pool, proposed store.Policy, jobs []store.Job, now time.Time) (n int, err error) {
+	keys := make([]store.PolicyKey, len(jobs))
+	for i := range jobs {
+		keys[i] = Key(jobs[i].Tenant, jobs[i].Category)
+	}
+	rows, err := s.Policies(ctx, pool, withDefaults(keys), false)
+	policies := inEffect(keys, append(rows, proposed))
+	for i := range jobs {
+		j, after := &jobs[i], time.Duration(policies[keys[i]].ExpireAfterSeconds)*time.Second
+		if after > 0 && j.ExpiresAt.IsZero() && min(now.Sub(j.ScheduledAt), now.Sub(j.Created)) >= after {
+			n++
+		}
+	}
+	return n, err
+}

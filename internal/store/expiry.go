@@ -1,0 +1,118 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// An expiry from a policy is derived when it is needed, so it follows changes of the policy. Once it has passed, it is stored
+// as the job's own. No claim takes the job then, and expireSQL ends it.
+const (
+	// anyExpireAfterSQL is true if any policy has an expiry. It is evaluated once per statement.
+	anyExpireAfterSQL = `((select min(e.expire_after_seconds) from @category_policies e) is not null)`
+
+	// expireAfterSQL is the number of seconds for the tenant and category of n, or NULL. It mirrors category.Load.
+	expireAfterSQL = `case when n.category is not null and ` + anyExpireAfterSQL + ` then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from @category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end`
+
+	// expirySQL is the time at which the notification n expires, or NULL.
+	expirySQL       = `coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + ` + expireAfterSQL + ` * interval '1 second')`
+	jobUnexpiredSQL = `coalesce(` + expirySQL + ` > statement_timestamp(), true)`
+)
+
+var expiriesSQL = register(`
+select n.id, ` + expirySQL + `, q.locked_at, statement_timestamp()
+  from @notifications n left join @notification_queue q on q.id = any(array[n.id]) where n.id = any($1::uuid[])`)
+
+// Expiry is a job's own expiry, or else that of its policy. At is zero if it has neither.
+type Expiry struct{ At, ClaimedAt, Now time.Time }
+
+func (s *Store) queueExpiries(b *pgx.Batch, jobs []uuid.UUID, take func(uuid.UUID, Expiry)) {
+	each(b, s.sql(expiriesSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
+		var id uuid.UUID
+		var e Expiry
+		err := row.Scan((*[16]byte)(&id), timeScanner{&e.At}, timeScanner{&e.ClaimedAt}, timeScanner{&e.Now})
+		take(id, e)
+		return err
+	})
+}
+
+// Expiries returns the expiries of jobs.
+func (s *Store) Expiries(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) (map[uuid.UUID]Expiry, error) {
+	found := make(map[uuid.UUID]Expiry, len(jobs))
+	return found, workerRead(ctx, pool, func(b *pgx.Batch) { s.queueExpiries(b, jobs, func(id uuid.UUID, e Expiry) { found[id] = e }) })
+}
+
+// Fallbacks are marked with their primaries, or removing the policy would let them replace an expired job.
+var markExpiredSQL = register(`
+with wanted as materialized (
+    select unnest(array[n.id, n.fallback_id] || n.shared_fallbacks) as id from @notifications n where n.id = any($1::uuid[])
+), mine as materialized (
+    select x.* from wanted cross join lateral (
+        select q.id, ` + expirySQL + ` as expiry
+          from @notification_queue q join @notifications n on n.id = any(array[q.id])
+         where q.id = wanted.id and n.expires_at is null and not ` + jobUnexpiredSQL + `
+           for no key update of q, n skip locked) x
+), queued as (
+    update @notification_queue q set expires_at = mine.expiry from mine where q.id = any(array[mine.id])
+)
+update @notifications n set expires_at = mine.expiry from mine where n.id = any(array[mine.id])`)
+
+// MarkExpired stores the expiry of the unfinished jobs that are past that of their policy. It skips locked jobs.
+func (s *Store) MarkExpired(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) error {
+	if len(jobs) == 0 {
+		return nil
+	}
+	return pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(markExpiredSQL), uuids(jobs)) })
+}
+
+var findStaleSQL = register(`
+select q.id, case when q.status = {pending} and q.expires_at is null and q.on_ambiguous & {gated} > 0
+                  then (select not ` + jobUnexpiredSQL + ` from @notifications n where n.id = q.id) end is true
+  from @notification_queue q where q.id > $1 order by q.id limit $2`)
+
+// FindStale reads up to limit unfinished jobs after an ID, and returns the pending ones that need MarkExpired. next is zero
+// at the end of the queue.
+func (s *Store) FindStale(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (stale []uuid.UUID, next uuid.UUID, err error) {
+	read := 0
+	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(findStaleSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
+			var isStale bool
+			err := row.Scan((*[16]byte)(&next), &isStale)
+			if read++; isStale {
+				stale = append(stale, next)
+			}
+			return err
+		})
+	})
+	if read < limit {
+		next = uuid.Nil
+	}
+	return stale, next, err
+}
+
+var expireAftersSQL = register(`
+select n.tenant, n.category, coalesce(`+expireAfterSQL+`, 0) from unnest({arrays}) as n({columns}) where `+anyExpireAfterSQL,
+	policyKeyColumns.parts(1)...)
+
+// ExpireAfters returns the ExpireAfter in effect for the keys of overrides. It is empty only if no policy at all has one.
+func (s *Store) ExpireAfters(ctx context.Context, q Querier, keys []PolicyKey) (map[PolicyKey]time.Duration, error) {
+	found := make(map[PolicyKey]time.Duration)
+	return found, query(ctx, q, s.sql(expireAftersSQL), policyKeyColumns.args(keys), func(rows pgx.Rows) error {
+		key, seconds := PolicyKey{Override: true}, int64(0)
+		_, err := pgx.ForEachRow(rows, []any{&key.Tenant, &key.Category, &seconds}, func() error {
+			found[key] = time.Duration(seconds) * time.Second
+			return nil
+		})
+		return err
+	})
+}
