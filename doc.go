@@ -77,6 +77,7 @@
 // To control delivery:
 //
 //   - Stop and restart a channel: [Client.PauseChannel], [Client.ResumeChannel]
+//   - Limit what a channel sends in a day: [Client.SetBudget], [Client.DeleteBudget]
 //   - Set a category's quiet hours and limits: [Client.Policies]
 //   - Block addresses: [Client.Suppressions]
 //   - Record bounces and other delivery reports: [Client.RecordReports], [Client.ExpectReports],

@@ -75,6 +75,9 @@ const (
 	CauseTenantQuota CauseCode = "tenant_quota" // the tenant has used its quota for the channel, or all but its reserve
 )
 
+// CauseChannelBudget means that the job's channel has used its [Budget], or all but its reserve.
+const CauseChannelBudget CauseCode = "channel_budget"
+
 // CauseTenantPaused means that an operator paused the job's tenant; see [TenantLimits].
 const CauseTenantPaused CauseCode = "tenant_paused"
 

@@ -114,6 +114,12 @@ const (
 	ProblemTenantLimited ProblemCode = "tenant_limited" // due jobs wait for their tenant's rate limit or quota
 )
 
+// Problems with a channel's [Budget]. For an operator, Tenant and Category name the jobs that have used the most.
+const (
+	ProblemBudgetLow       ProblemCode = "budget_low"       // 80% of the part outside the reserve is used
+	ProblemBudgetExhausted ProblemCode = "budget_exhausted" // further jobs wait for the next day
+)
+
 // ProblemPolicyUnusable means that jobs are deferred because a worker cannot apply their category's policy.
 const ProblemPolicyUnusable ProblemCode = "policy_unusable"
 
@@ -342,7 +348,7 @@ type ChannelState struct {
 	// Workers is the number of running workers registered for the channel, excluding draining workers.
 	Workers int
 	// Due is the number of due jobs, capped at 10,001. It omits fallbacks that still depend on their primaries. Lag is how
-	// long the oldest of those jobs has been due, ignoring jobs that wait for their tenant's limits.
+	// long the oldest of those jobs has been due, ignoring jobs that wait for their tenant's limits or a budget.
 	Due int
 	Lag time.Duration
 	// ReadyLag is like Lag, but ignores the jobs of tenants, destinations and recipients that are held back.
@@ -352,6 +358,10 @@ type ChannelState struct {
 	Limited int
 	// Reports holds the counts behind the bounce and complaint rates.
 	Reports ReportRates
+	// Budget is the channel's own budget, or zero. BudgetUsed is how much of it is used today, including jobs that are in
+	// flight or have an unknown outcome.
+	Budget     Budget
+	BudgetUsed int64
 }
 
 // ReportRates counts a channel's messages and delivery reports over the last 24 hours, plus the current one. It is zero
@@ -363,8 +373,8 @@ type ReportRates struct {
 	Bounced, Complained int
 }
 
-// ChannelStates returns every channel that is paused, or has a worker, pending jobs or recent reports. It reads from the primary. It
-// fails with a validation error on a client returned by [Client.ForTenant].
+// ChannelStates returns every channel that is paused, or has a worker, a budget, pending jobs or recent reports. It reads from
+// the primary. It fails with a validation error on a client returned by [Client.ForTenant].
 func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 	if err := c.checkWhole("channels are shared by all tenants"); err != nil {
 		return nil, err
@@ -384,6 +394,7 @@ func channelStates(channels []diagnose.Channel) []ChannelState {
 			Channel: Channel(c.Name), PausedAt: utc(c.PausedAt), PausedBy: c.PausedBy.Actor, PausedFor: c.PausedBy.Reason,
 			DoubtedAt: utc(c.CircuitOpenedAt), ProbeAt: utc(c.ProbeAt), Workers: c.Workers, Due: c.Due, Lag: c.Lag, ReadyLag: c.ReadyLag,
 			Limited: c.Limited, Reports: ReportRates(c.Reports), PausedWith: Channel(c.PausedWith),
+			Budget: Budget{Daily: c.Budget.Daily, Reserve: c.Budget.Reserve}, BudgetUsed: c.BudgetUsed,
 		}
 	}
 	return states

@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -224,8 +226,8 @@ func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantL
 }
 
 // UpdateDefaults is like Update for the default limits. Each field applies to every tenant, including a new one, that has
-// no value of its own and is not exempt. Each tenant gets the whole amount. Jobs without a tenant have no limits.
-// Paused and Exempt must not be set.
+// no value of its own and is not exempt. Each tenant gets the whole amount. Jobs without a tenant have no limits;
+// use a [Budget] for them. Paused and Exempt must not be set.
 func (ls Limits) UpdateDefaults(ctx context.Context, change func(*TenantLimits), op Operation) (StoredLimits, error) {
 	return ls.update(ctx, store.DefaultLimits, change, op)
 }
@@ -265,7 +267,9 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 		},
 		done: func(stored StoredLimits) {
 			c.log.Info("tenant.limits_changed", "tenant", tenant, "paused", stored.Paused, "actor", op.Actor)
-			c.warn(ctx, "change limits", c.limitsTarget(tenant, stored.Quotas))
+			t := c.limitsTarget(tenant, stored.Quotas)
+			t.Defaults = tenant == store.DefaultLimits && !reflect.ValueOf(stored.TenantLimits).IsZero()
+			c.warn(ctx, "change limits", t)
 		},
 	})
 }
@@ -357,6 +361,63 @@ func checkLimitedTenant(tenant string) error {
 		return invalid("Tenant", "must not be empty")
 	}
 	return checkText("Tenant", tenant, MaxTenantBytes)
+}
+
+// Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one. Further
+// jobs wait, as they do for a tenant's [Quota]. [Client.ChannelStates] returns the budgets and their use.
+type Budget struct {
+	Daily int64 // between 1 and 1,000,000,000
+	// Reserve keeps that much of Daily for PriorityHigh jobs. It must be less than Daily.
+	Reserve int64
+}
+
+// SetBudget sets or replaces a channel's budget. Up to 100 channels can have one. It applies within two seconds, and counts the
+// jobs that were sent earlier in the day. It fails with a validation error on a client returned by [Client.ForTenant].
+func (c *Client) SetBudget(ctx context.Context, channel Channel, b Budget, op Operation) error {
+	var err error
+	switch {
+	case b.Daily < 1 || b.Daily > 1_000_000_000:
+		err = invalid("Daily", "must be between 1 and 1000000000")
+	case b.Reserve < 0 || b.Reserve >= b.Daily:
+		err = invalid("Reserve", "must be less than the daily budget, or 0 for no reserve")
+	}
+	return c.changeBudget(ctx, channel, b, op, err)
+}
+
+// DeleteBudget removes a channel's budget, so the jobs that wait for it are sent. It returns [ErrNotFound] if there is none.
+func (c *Client) DeleteBudget(ctx context.Context, channel Channel, op Operation) error {
+	return c.changeBudget(ctx, channel, Budget{}, op, nil)
+}
+
+func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op Operation, check error) error {
+	name := string(channel)
+	_, err := perform(ctx, c, ownTx, action[none]{
+		name: "change budget", op: op, wakes: c.wakers,
+		check: cmp.Or(c.checkWhole("a budget covers all tenants"), checkChannel("Channel", channel), check),
+		run: func(q store.Querier) (none, error) {
+			old, err := c.store.LockTenantLimits(ctx, q, store.AllTenants)
+			budgets := map[string]store.Quota{}
+			maps.Copy(budgets, old.Quotas)
+			switch delete(budgets, name); {
+			case err != nil:
+				return none{}, err
+			case b.Daily == 0 && len(budgets) == len(old.Quotas):
+				return none{}, ErrNotFound
+			case len(budgets) >= 100:
+				return none{}, invalid("Channel", "at most 100 channels can have a budget")
+			case b.Daily > 0:
+				budgets[name] = store.Quota{Daily: b.Daily, Reserve: b.Reserve}
+			}
+			return none{}, c.store.SetBudgets(ctx, q, budgets, name, store.By(op))
+		},
+		done: func(none) {
+			c.log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
+			if b.Daily > 0 {
+				c.warn(ctx, "set budget", diagnose.Target{Channels: []string{name}, Covering: true})
+			}
+		},
+	})
+	return err
 }
 
 // DailyUsage is the number of a tenant's jobs that became SENT on one channel and day.

@@ -21,6 +21,7 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"reveal": {text: "Personal data revealed"}, "erase": {"Recipient erased", "job"},
 	"reveal_user": {text: "User revealed"}, "export_user": {text: "User exported"},
 	"pause": {text: "Channel paused"}, "resume": {text: "Channel resumed"},
+	"set_budget": {"Daily budget set", "job"}, "delete_budget": {text: "Daily budget deleted"},
 	"pause_group": {text: "Group paused"}, "resume_group": {text: "Group resumed"}, "cancel_group": {text: "Group cancelled"},
 	"pause_group_in_all_tenants": {"Group paused everywhere", "tenant"}, "resume_group_in_all_tenants": {"Group resumed everywhere", "tenant"},
 	"cancel_group_in_all_tenants": {"Group cancelled everywhere", "tenant"},

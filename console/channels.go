@@ -31,6 +31,8 @@ var channelStates = map[notifyq.ProblemCode]string{
 	notifyq.ProblemFailedOver:     "failed over",
 	notifyq.ProblemJobsStalled:    "stalled",
 	notifyq.ProblemWritesBlocked:  "blocked",
+
+	notifyq.ProblemBudgetExhausted: "budget used",
 }
 
 // tenantStates are further states in a tenant's view. For an operator, one tenant's limits do not describe the channel.

@@ -73,3 +73,11 @@ func TestHoldsAreShownOnlyToOperators(t *testing.T) {
 	_, page := b.send(http.MethodGet, "channels", nil)
 	require.NotContains(t, page, "acme")
 }
+
+func TestChannelShowsItsBudget(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	require.NoError(t, b.client.SetBudget(t.Context(), "SMS", notifyq.Budget{Daily: 1000, Reserve: 50}, notifyq.Operation{}))
+	require.Contains(t, b.get("channels"), "Daily budget: 0 of 1,000 used, 50 reserved for HIGH jobs.")
+	require.Contains(t, b.get("audit"), "Daily budget set")
+}

@@ -286,7 +286,7 @@ func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
 		return shownCause{*c, "suppressions", "View suppressions"}
 	case notifyq.CauseDigested:
 		return shownCause{*c, "jobs/" + job.DigestID.String(), "View the digest"}
-	case notifyq.CauseChannelPaused, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
+	case notifyq.CauseChannelPaused, notifyq.CauseChannelBudget, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
 		shown.Link, shown.To = "channels", "Channels and workers"
 	case notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
 		shown.Link, shown.To = eventsOf(c.By), "View parked events"

@@ -290,6 +290,7 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 			"/tenants/{tenant}/limits":         `"weight":2,`,
 			"/tenants/{tenant}/keys":           `"name":"x","scopes":["read"],`,
 			"/tenants/{tenant}/senders":        `"senders":[],`,
+			"/channels/{channel}/budget":       `"daily":100000,`,
 			"/webhook-endpoints":               `"name":"x","url":"https://example.test",`,
 			"/webhook-endpoints/{name}":        `"events":[],`,
 			"/webhook-endpoints/{name}/replay": `"state":"parked",`,

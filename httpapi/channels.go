@@ -65,6 +65,71 @@ func (a *apiHandler) channelEndpoint(paused bool) endpoint {
 	}
 }
 
+type setBudgetBody struct {
+	Daily   int64  `json:"daily" minimum:"1" maximum:"1000000000" doc:"The number of jobs per UTC day"`
+	Reserve int64  `json:"reserve,omitempty" minimum:"0" maximum:"999999999" doc:"The part that is kept for HIGH jobs. Less than daily"`
+	Reason  string `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
+}
+
+func budgetEndpoint(id, method, summary, description string) endpoint {
+	return endpoint{
+		op: huma.Operation{
+			OperationID: id, Method: method, Path: "/channels/{channel}/budget", Summary: summary, Description: description, Tags: []string{tagChannels},
+		},
+		scope: ScopeOperate, allTenants: true, problems: []int{http.StatusNotFound},
+		successes: []success{{status: http.StatusOK, doc: "The channel's budget", body: api.Budget{}}},
+	}
+}
+
+func (a *apiHandler) setBudgetEndpoint() endpoint {
+	e := budgetEndpoint("set-budget", http.MethodPut, "Set a channel's daily budget",
+		"Limits the jobs that the channel and its subchannels send per UTC day, over all tenants and jobs without one. Further jobs wait.")
+	e.body = &bodyType{model: setBudgetBody{}, response: api.Budget{}, example: `{"daily": 1000, "reserve": 100}`, maxBytes: maxBodyBytes}
+	e.serve = func(ctx context.Context, c *call) (reply, error) {
+		channel, known := a.ruleChannel(c.request.PathValue("channel"))
+		if !known {
+			return reply{}, notifyq.ErrNotFound
+		}
+		b, err := decodeBudget(c.body, channel)
+		if err == nil {
+			err = c.client.SetBudget(ctx, channel, notifyq.Budget{Daily: b.Daily, Reserve: b.Reserve}, c.operation(b.Reason))
+		}
+		return reply{body: api.Budget{Channel: string(channel), Daily: b.Daily, Reserve: b.Reserve}}, err
+	}
+	return e
+}
+
+func decodeBudget(body []byte, channel notifyq.Channel) (b setBudgetBody, err error) {
+	d := decoder{whole: "body", model: (*setBudgetBody)(nil), response: (*api.Budget)(nil)}
+	if !d.object(body) {
+		return b, d.err()
+	}
+	for name, value := range d.members(body) {
+		switch field := string(name); field {
+		case "daily":
+			b.Daily = d.integer(field, value)
+		case "reserve":
+			b.Reserve = d.integer(field, value)
+		case "reason":
+			b.Reason = d.text(field, value)
+		default:
+			d.unknown(name)
+		}
+	}
+	d.identifies(body, "channel", string(channel), "")
+	return b, d.err()
+}
+
+func (a *apiHandler) deleteBudgetEndpoint() endpoint {
+	e := budgetEndpoint("delete-budget", http.MethodDelete, "Remove a channel's daily budget", "The jobs that wait for it are sent.")
+	e.query = limitsReason()
+	e.serve = func(ctx context.Context, c *call) (reply, error) {
+		channel, _ := a.ruleChannel(c.request.PathValue("channel")) // a budget can outlive its channel
+		return reply{body: api.Budget{Channel: string(channel)}}, c.client.DeleteBudget(ctx, channel, c.operation(c.query.Get("reason")))
+	}
+	return e
+}
+
 // ruleChannel returns the channel that a pause or limit names. It is known if it covers one that notifications may name.
 func (a *apiHandler) ruleChannel(name string) (channel notifyq.Channel, known bool) {
 	var names []string
@@ -82,7 +147,7 @@ func (a *apiHandler) channelStatesEndpoint() endpoint {
 	return endpoint{
 		op: huma.Operation{
 			OperationID: "list-channels", Method: http.MethodGet, Path: "/channels", Summary: "List channels",
-			Description: "Returns the channels that are paused, are served by a worker or have pending jobs.",
+			Description: "Returns the channels that are paused, are served by a worker or have a budget or pending jobs.",
 			Tags:        []string{tagChannels},
 		},
 		scope:      ScopeRead,
@@ -104,6 +169,9 @@ func newChannelStateBodies(states []notifyq.ChannelState) []api.ChannelState {
 			DoubtedAt: api.At(s.DoubtedAt), NextTryAt: api.At(s.ProbeAt), Workers: s.Workers, Due: s.Due,
 			WaitSeconds: s.Lag.Round(time.Millisecond).Seconds(), RateLimited: s.Limited, PausedWith: string(s.PausedWith),
 			ReadyWaitSeconds: s.ReadyLag.Round(time.Millisecond).Seconds(),
+		}
+		if s.Budget.Daily > 0 {
+			items[i].Budget = &api.Budget{Channel: string(s.Channel), Daily: s.Budget.Daily, Reserve: s.Budget.Reserve, Used: &s.BudgetUsed}
 		}
 	}
 	return items

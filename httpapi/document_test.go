@@ -110,6 +110,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /limits", "GET /limits/defaults", "PUT /limits/defaults", "PATCH /limits/defaults", "DELETE /limits/defaults",
 		"POST /tenants/{tenant}/keys", "GET /tenants/{tenant}/keys", "POST /tenants/{tenant}/keys/{name}/rotate", "DELETE /tenants/{tenant}/keys/{name}",
 		"PUT /tenants/{tenant}/senders", "GET /tenants/{tenant}/senders", "DELETE /tenants/{tenant}/senders",
+		"PUT /channels/{channel}/budget", "DELETE /channels/{channel}/budget",
 		"POST /tenants/{tenant}/purge", "GET /tenants/{tenant}/purge",
 		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}", "POST /policies/{category}/dry-run",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",

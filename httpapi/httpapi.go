@@ -121,6 +121,7 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.cancelWithBodyEndpoint(), a.bulkCancelEndpoint(), a.sendNowEndpoint(), a.revealEndpoint(), a.eraseEndpoint(),
 		cancelByKeyEndpoint(), listGroupsEndpoint(), groupProgressEndpoint(), pauseGroupEndpoint(), resumeGroupEndpoint(), cancelGroupEndpoint(),
 		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
+		a.setBudgetEndpoint(), a.deleteBudgetEndpoint(),
 		tenantsEndpoint(), auditEndpoint(),
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
 		a.statusEndpoint(), a.usageEndpoint(), a.deliverabilityEndpoint(), a.historyEndpoint(),

@@ -53,7 +53,7 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 			return d.err()
 		}
 	}
-	for _, model := range []any{createKeyBody{}, rotateKeyBody{}, setSendersBody{}} {
+	for _, model := range []any{createKeyBody{}, rotateKeyBody{}, setSendersBody{}, setBudgetBody{}} {
 		read[reflect.TypeOf(model).Name()] = func(s string) error {
 			route := backendRoute{body: &bodyType{model: model}}
 			_, err := route.read(&call{request: new(http.Request), body: []byte(s)})

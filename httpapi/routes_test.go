@@ -127,6 +127,8 @@ POST   /tenants/{tenant}/purge                 -       401    401     403      4
 GET    /tenants/{tenant}/purge                 -       401    401     403      403  403     403  403   403   403
 POST   /channels/{channel}/pause               -       401    401     403      403  403*    403* 403*  403*  200
 POST   /channels/{channel}/resume              -       401    401     403      403  403*    403* 403*  403*  200
+PUT    /channels/{channel}/budget              -       401    401     403      403  403*    403* 403*  403*  200
+DELETE /channels/{channel}/budget              -       401    401     403      403  403*    403* 403*  403*  200
 GET    /webhook-endpoints                      -       401    401     403      403  200     200  200   200   200
 POST   /webhook-endpoints                      -       401    401     403      403  201     201  201   201   201
 POST   /webhook-endpoints/{name}/enable        -       401    401     403      403  404     404  404   404   200
@@ -225,6 +227,7 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 		"/policies/{category}":         `{}`,
 		"/policies/{category}/dry-run": `{}`,
 		"/limits/defaults":             `{}`,
+		"/channels/{channel}/budget": `{"daily":100000}`,
 		"/tenants/{tenant}/limits":     `{}`,
 		"/notifications/batch":         `{"notifications":[` + one + `]}`,
 		"/notifications/retry":         `{"status":"FAILED","recipient":"{recipient}"}`,

@@ -32,8 +32,8 @@ const (
 // provider or a rate limit postpones it. A job without MaxAttempts gets as many attempts as fit into
 // cfg.Retry.GiveUpAfter, about 40 by default. Jobs scheduled for later wait until they expire or [Advance] makes them
 // due. If cfg.Publisher is set, due events are published too, including those from PublishTx. The jobs of a tenant that
-// is paused or over its quota stay pending. So do jobs with a user unless cfg.Resolve succeeds, and templated jobs unless
-// cfg.Prepare renders them.
+// is paused or over its quota stay pending. So do jobs over a budget, jobs with a user unless cfg.Resolve succeeds, and
+// templated jobs unless cfg.Prepare renders them.
 //
 // RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil. Give ctx
 // a deadline: jobs stay due as long as their provider returns Misconfigured.

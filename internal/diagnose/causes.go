@@ -44,6 +44,7 @@ const (
 	CauseTenantPaused     CauseCode = "tenant_paused"
 	CauseTenantRate       CauseCode = "tenant_rate"
 	CauseTenantQuota      CauseCode = "tenant_quota"
+	CauseChannelBudget    CauseCode = "channel_budget"
 	CauseSnoozed          CauseCode = "snoozed"
 	CauseNoPolicy         CauseCode = "policy_unavailable"
 	CauseQuietHours       CauseCode = "quiet_hours"
@@ -91,6 +92,7 @@ var causeTable = map[CauseCode]causeRow{
 	CauseThrottled:       {withoutAdvice, describeThrottled},
 	CauseTenantRate:      {withoutAdvice, describeTenantRate},
 	CauseTenantQuota:     {withoutAdvice, describeTenantQuota},
+	CauseChannelBudget:   {withoutAdvice, describeBudget},
 	CauseBehind:          {withoutAdvice, describeBehind},
 	CauseNext:            {withoutAdvice, describeNext},
 

@@ -199,6 +199,12 @@ var operatorCauses = map[CauseCode]causeCase{
 		"The tenant has used its daily SMS quota of 5. The quota includes 1 job in flight or with an unknown outcome. The job waits until {later}.",
 		"To send the job sooner, raise the tenant's quota.", "",
 	},
+	CauseChannelBudget: {
+		func(s *jobState) {
+			s.budget = tenant.Delay{QuotaChannel: "SMS", Quota: &tenant.Period{Limit: 5, Sent: 5, End: later}}
+		},
+		"The SMS channel has used its daily budget. The job waits at least until {later}.", "To send the job sooner, raise the channel's budget.", "",
+	},
 	CauseBehind: {
 		func(s *jobState) { s.Ahead = 2 },
 		"The job is due and queued behind 2 others in its channel, counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",

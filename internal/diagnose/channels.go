@@ -17,8 +17,9 @@ import (
 // Channel is a channel's state. Its Lag ignores jobs that wait for their tenant's limits.
 type Channel struct {
 	store.ChannelRow
-	Workers  int
-	ReadyLag time.Duration // also ignores held jobs
+	Workers    int
+	ReadyLag   time.Duration // also ignores held jobs
+	BudgetUsed int64
 }
 
 // Channels returns the state of each channel. A tenant gets its own backlog on the channels that have its pending jobs.
@@ -45,6 +46,9 @@ func (r Reader) channels(ctx context.Context, withWaits bool) ([]Channel, []tena
 		channels[i] = Channel{ChannelRow: rows[i], Workers: workersOf(rows[i].Name, workers).running, ReadyLag: rows[i].Lag}
 	}
 	waits, err := r.excludeHeld(ctx, channels, withWaits)
+	if err == nil {
+		err = r.loadBudgetUse(ctx, channels)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

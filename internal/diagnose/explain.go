@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -30,6 +31,8 @@ type jobState struct {
 	waitlistOpening time.Time // set only for a job on a waitlist
 
 	providers []string // that the job's tenant uses; read only if a provider has a hold
+
+	budget tenant.Delay // set only for a pending job
 
 	// Set only for a tenant's pending job.
 	limits store.TenantLimits
@@ -86,12 +89,23 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 	if slices.ContainsFunc(s.Holds, onSharedProvider) {
 		s.providers, err = r.Store.TenantProviders(ctx, r.Pool, job.Tenant, job.Channel)
 	}
+	if err != nil {
+		return err
+	}
+	return r.loadLimits(ctx, s)
+}
+
+// loadLimits reads the budgets and tenant limits that can delay a pending job.
+func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
+	job := &s.Job
+	own, err := r.Store.OwnLimits(ctx, r.Pool, job.Tenant)
+	if err == nil {
+		s.budget, err = tenant.JobDelay(ctx, r.Store, r.Pool, own[store.AllTenants], job, 0)
+	}
 	if err != nil || job.Tenant == "" {
 		return err
 	}
-	if s.limits, err = r.Store.TenantLimits(ctx, r.Pool, job.Tenant); err != nil {
-		return err
-	}
+	s.limits = cmp.Or(own[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(own[store.DefaultLimits])
 	if tenant.Metered(&s.limits, job.Channel) && s.due() {
 		if s.turn, err = r.turnOf(ctx, s); err != nil {
 			return err
@@ -270,12 +284,15 @@ func (s *jobState) withGroup(causes []Cause) []Cause {
 	return slices.Insert(causes, 0, s.cause(code))
 }
 
-// withTenantLimits adds the tenant's pause, quota or rate to the causes of a pending job.
+// withTenantLimits adds the budget and the tenant's pause, quota or rate to the causes of a pending job.
 func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 	if s.limits.Paused() {
 		causes = withoutQueuePosition(causes)
 		afterExpiry := slices.IndexFunc(causes, func(c Cause) bool { return c.Code == CauseExpired }) + 1
 		causes = slices.Insert(causes, afterExpiry, s.cause(CauseTenantPaused))
+	}
+	if p := s.budget.Quota; p != nil && !s.expired() && s.Job.NextAttemptAt.Before(p.End) {
+		causes = append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseChannelBudget)))
 	}
 	switch quota := s.delay.Quota; {
 	case s.expired():

@@ -27,7 +27,7 @@ const (
 
 func (s *snapshot) report() Health {
 	problems := slices.Concat(s.databaseProblems(), s.workerProblems(), s.channelProblems(), s.stalledProblems(),
-		s.limitProblems(), s.policyProblems(), s.hookProblems(), s.eventProblems(),
+		s.budgetProblems(), s.limitProblems(), s.policyProblems(), s.hookProblems(), s.eventProblems(),
 		s.webhookProblems(), s.refusalProblems(), s.resultProblems(), s.reputationProblems(),
 		s.optOutProblems(), s.warningProblems(), s.redriveProblems(), s.failureProblems())
 	if s.tenant != nil {
@@ -285,6 +285,8 @@ func (s *snapshot) limitProblems() (all []Problem) {
 		case w.Quota:
 			p.Channel, p.Text = w.Channel, "Tenant "+w.Tenant+" has used its "+quota+" quota and has due jobs."+alsoCovers(quota, w.Channel)
 			p.Do = "To send the jobs before the quota resets, raise it."
+		case w.Budget:
+			continue
 		default:
 			p.Text, p.Do = "Jobs of tenant "+w.Tenant+" are waiting for its rate limit.", "To send the jobs sooner, raise the limit."
 		}

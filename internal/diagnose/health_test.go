@@ -75,6 +75,18 @@ var problemCases = map[ProblemCode]struct {
 		},
 		LevelWarning, withoutAdvice, "Tenant acme has used its SMS quota and has due jobs.", "",
 	},
+	ProblemBudgetLow: {
+		func(s *snapshot) {
+			s.budgets = []budgetAlert{{Channel: Channel{ChannelRow: store.ChannelRow{Name: "SMS", Budget: store.Quota{Daily: 10}}, BudgetUsed: 8}}}
+		},
+		LevelWarning, operatorOnly, "SMS has used 8 of its daily budget of 10.", "",
+	},
+	ProblemBudgetExhausted: {
+		func(s *snapshot) {
+			s.budgets = []budgetAlert{{Channel: Channel{ChannelRow: store.ChannelRow{Name: "SMS", Budget: store.Quota{Daily: 10}}, BudgetUsed: 10}}}
+		},
+		LevelWarning, withoutAdvice, "SMS has used 10 of its daily budget of 10. Further jobs wait until midnight UTC.", "",
+	},
 	ProblemPolicyUnusable: {
 		func(s *snapshot) { s.policyWaits = []string{"category news unusable 1 acme"} },
 		LevelWarning, withoutAdvice, "Jobs of the news category are not being sent, because a worker cannot apply its policy.", "",

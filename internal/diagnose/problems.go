@@ -71,6 +71,8 @@ const (
 	ProblemEventsParked     ProblemCode = "events_parked"
 	ProblemTenantPaused     ProblemCode = "tenant_paused"
 	ProblemTenantLimited    ProblemCode = "tenant_limited"
+	ProblemBudgetLow        ProblemCode = "budget_low"
+	ProblemBudgetExhausted  ProblemCode = "budget_exhausted"
 	ProblemPolicyUnusable   ProblemCode = "policy_unusable"
 	ProblemUnresolved       ProblemCode = "jobs_unresolved"
 	ProblemUnrendered       ProblemCode = "jobs_unrendered"
@@ -103,6 +105,7 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemUnresolved:     withoutAdvice,
 	ProblemUnrendered:     withoutAdvice,
 
+	ProblemBudgetExhausted:  withoutAdvice,
 	ProblemSecretUnreadable: withoutAdvice,
 	ProblemNotAllowed:       withoutAdvice,
 
@@ -123,6 +126,7 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemSettingsDiffer:  operatorOnly,
 	ProblemTemplateMissing: operatorOnly,
 	ProblemCircuitOpen:     operatorOnly,
+	ProblemBudgetLow:       operatorOnly,
 	ProblemFailedOver:      operatorOnly,
 	ProblemEventsLagging:   operatorOnly,
 	ProblemWebhooksHeld:    operatorOnly,

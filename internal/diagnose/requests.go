@@ -287,7 +287,7 @@ func (s *jobState) cutShort(c Cause) Cause {
 	if expiresBy(&s.Job, c.Until) {
 		c.Text = strings.TrimSuffix(c.Text, ".") + ", but the job expires before that, at " + formatTime(s.Job.ExpiresAt) + "."
 		c.Until = s.Job.ExpiresAt
-		if c.Code != CauseTenantQuota && c.Code != CauseTenantRate { // a new job would wait too
+		if c.Code != CauseTenantQuota && c.Code != CauseTenantRate && c.Code != CauseChannelBudget { // a new job would wait too
 			c.Advice = s.sendAgain()
 		}
 		if s.Job.FallbackID != uuid.Nil && s.relatedMayBeSent() {

@@ -72,6 +72,7 @@ type snapshot struct {
 	limitWaits      []tenant.Wait
 	hookWaits       []hookWait
 	oversized       []store.OversizedJobs
+	budgets         []budgetAlert // only in the operator's snapshot
 }
 
 // healthCheck loads one part of a snapshot.
@@ -149,6 +150,9 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 			}
 			if err == nil {
 				s.hookWaits, err = r.hookWaits(ctx, s.channels)
+			}
+			if err == nil {
+				s.budgets, err = r.budgetAlerts(ctx, s.channels)
 			}
 			if err == nil {
 				s.oversized, err = r.oversizedJobs(ctx, s.channels)

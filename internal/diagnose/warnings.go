@@ -38,6 +38,8 @@ type Target struct {
 	Resumed string
 	// NoTenant is the warning for an action that reached only jobs without a tenant. It applies if any job has one.
 	NoTenant string
+	// Defaults is set if the action stored default limits, which miss the jobs without a tenant.
+	Defaults bool
 	// Stored is the kind of data that the action stores, which therefore does not show that a tenant exists.
 	Stored store.TenantData
 	// Policy is a policy that was set or not found.
@@ -114,6 +116,14 @@ func (r Reader) categorySpelling(ctx context.Context, f store.Filter) (string, e
 }
 
 func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err error) {
+	if t.Defaults {
+		channels, err := r.Store.TenantlessChannels(ctx, r.Pool)
+		if slices.Sort(channels); len(channels) > 0 {
+			all = append(all, "Recent "+strings.Join(channels[:min(len(channels), maxWarnings)], ", ")+
+				" jobs have no tenant, so default limits do not apply to them. To limit a whole channel: notifyq budgets set CHANNEL -daily NUMBER.")
+		}
+		return all, err
+	}
 	if t.NoTenant != "" {
 		tenants, err := r.Store.TenantsWithPrefix(ctx, r.Pool, "", 1)
 		if err != nil {

@@ -316,12 +316,10 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 func (ch *channelState) tenantRoom(tenant string, priority int, now time.Time) int {
 	limits := ch.limits.Of(tenant)
 	switch {
-	case limits == nil:
-		return unlimited
 	case ch.limits.Held(tenant, ch.Channel, int16(priority), now):
 		ch.skippedTenant.Store(true)
 		return 0
-	case limits.Rate == 0:
+	case limits == nil || limits.Rate == 0:
 		return unlimited
 	}
 	room := int(math.Ceil(limits.Rate * horizon.Seconds()))
@@ -333,10 +331,10 @@ func (ch *channelState) tenantRoom(tenant string, priority int, now time.Time) i
 	return max(room, 0)
 }
 
-// hasLimitedTenant reports whether a priority has due jobs that their tenant's limits may delay.
+// hasLimitedTenant reports whether a priority has due jobs that their tenant's limits or a budget may delay.
 func (ch *channelState) hasLimitedTenant(priority int) bool {
 	for t := range ch.levels[priority].flows.tenants {
-		if limits := ch.limits.Of(t.name); limits != nil && limits.MayHold(ch.Channel) {
+		if limits := ch.limits.Of(t.name); limits != nil && limits.MayHold(ch.Channel) || ch.limits.Budgets(ch.Channel) != nil {
 			return true
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// tenantAdmissions applies tenants' rates and quotas to jobs that are about to start. It runs before the recipient's
+// tenantAdmissions applies rates, quotas and budgets to jobs that are about to start. It runs before the recipient's
 // limits, because its admissions are the easier ones to undo: a quota reservation ends with its claim, and a token can
 // be refunded.
 type tenantAdmissions struct {
@@ -41,7 +41,8 @@ const (
 )
 
 func (j *Job) needsTenantAdmission(now time.Time) bool {
-	return j.Tenant != "" && !j.tenantAdmitted && !j.admittedEarly(now) && tenant.Metered(j.channel.limits.Of(j.Tenant), j.Channel)
+	limits := j.channel.limits
+	return !j.tenantAdmitted && !j.admittedEarly(now) && (tenant.Metered(limits.Of(j.Tenant), j.Channel) || limits.Budgets(j.Channel) != nil)
 }
 
 func (j *Job) admittedEarly(now time.Time) bool {
@@ -86,10 +87,9 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []tenant.Request) {
 	tenants, now := t.s.e.cfg.Tenants, time.Now()
 	for _, j := range slices.SortedStableFunc(slices.Values(jobs), t.s.e.jobs.order) {
-		limits := tenants.Of(j.Tenant)
-		if !j.tenantAdmitted && tenant.Metered(limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
-			r := tenant.Request{Claimed: j.Claimed, Token: j.Token, Limits: limits, High: j.Priority == high}
-			if tenant.CountsCopies(limits, j.Channel) {
+		r, needed := tenants.Request(j.Claimed, j.Token, tenants.Of(j.Tenant))
+		if needed && !j.tenantAdmitted && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
+			if tenant.CountsCopies(r.Limits, j.Channel) {
 				r.Copies = tenant.Copies(j.Claimed)
 			}
 			pending, requests = append(pending, j), append(requests, r)
@@ -107,13 +107,15 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 	}
 	within := func(*channelState) time.Duration { return earlyFor / 2 }
 	for _, j := range t.s.e.jobs.waitingAhead(2*startBatch, now, within, func(j *Job) bool { return j.needsTenantAdmission(now) }) {
-		if limits[j.Tenant] == nil && len(limits) < maxEarlyTenants {
+		if _, known := limits[j.Tenant]; !known {
+			if len(limits) >= maxEarlyTenants {
+				continue
+			}
 			limits[j.Tenant] = tenants.Of(j.Tenant)
 		}
-		if l := limits[j.Tenant]; tenant.Metered(l, j.Channel) && !tenant.CountsCopies(l, j.Channel) &&
-			!tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
-			pending = append(pending, j)
-			requests = append(requests, tenant.Request{Claimed: j.Claimed, Token: j.Token, Limits: l, High: j.Priority == high, Early: true})
+		r, needed := tenants.Request(j.Claimed, j.Token, limits[j.Tenant])
+		if r.Early = true; needed && !tenant.CountsCopies(r.Limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
+			pending, requests = append(pending, j), append(requests, r)
 		}
 	}
 	return pending, requests
@@ -179,7 +181,7 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 			}
 		case r.OverQuota:
 			// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.
-			e.cfg.Tenants.Hold(r.Limits, r.Channel, r.Priority, now.Add(min(until.Sub(now), time.Hour)))
+			e.cfg.Tenants.HoldRefused(&r, now.Add(min(until.Sub(now), time.Hour)))
 			e.jobs.restartFlow(pending[i])
 		default:
 			t.hold(r.Limits, r.Priority, until)
@@ -213,7 +215,7 @@ func (t *tenantAdmissions) hold(limits *store.TenantLimits, priority int16, unti
 	}
 }
 
-// holdBusy holds the tenants whose locks another session has, so that a frozen process does not delay other tenants.
+// holdBusy holds the tenants and budgets whose locks another session has, so that a frozen process delays no other jobs.
 func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
 	e := t.s.e
 	_, requests := t.requests(jobs)
@@ -223,8 +225,12 @@ func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
 	}
 	ctx, cancel := e.call(ctx)
 	defer cancel()
-	busy, err := e.cfg.Store.BusyKeys(ctx, e.cfg.Pool, locks)
+	budgetLock := e.cfg.Store.TenantLock(store.AllTenants)
+	busy, err := e.cfg.Store.BusyKeys(ctx, e.cfg.Pool, append(locks, budgetLock))
 	for i, r := range requests {
+		if r.Budgets != nil && slices.Contains(busy, budgetLock) {
+			e.cfg.Tenants.HoldBudget(r.Budgets, r.Channel, r.Priority, time.Now().Add(busyWait))
+		}
 		if slices.Contains(busy, locks[i]) {
 			t.hold(r.Limits, high, time.Now().Add(busyWait))
 		}

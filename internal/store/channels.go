@@ -81,13 +81,14 @@ type ChannelRow struct {
 	Lag                      time.Duration
 	Limited                  int // rate-limited jobs among the next limitedCap of each priority
 	Reports                  ReportRates
+	Budget                   Quota // its own, not that of a more general channel
 }
 
 // limitedCap limits reservation lookups. Rate-limited jobs have no index, because it would slow every admission. With a
 // million scheduled jobs, 3,000 lookups for each of three channels took 100 ms.
 const limitedCap = 300
 
-// Lists channels that were paused, have workers or have unfinished jobs. The last group costs one index lookup per
+// Lists channels that were paused, or have workers, a budget or unfinished jobs. The last group costs one index lookup per
 // channel.
 var channelStatesSQL = register(`
 with recursive live(channel) as (
@@ -99,6 +100,7 @@ with recursive live(channel) as (
     select l.channel from live l where l.channel is not null
     union select c.channel from @channel_states c
     union select unnest(w.channels) from @workers w where w.gone_at is null
+    union select jsonb_object_keys(`+budgetsSQL+`)
 )
 select n.channel, pause.paused_at, coalesce(nullif(pause.channel, n.channel), ''), coalesce(p.actor, ''), coalesce(p.reason, ''),
        c.doubted_at, c.probe_at, least(coalesce(d.due, 0), $1),
@@ -109,8 +111,10 @@ select n.channel, pause.paused_at, coalesce(nullif(pause.channel, n.channel), ''
              select q.id from @notification_queue q
               where q.status = {pending} and q.channel = n.channel and q.priority = of.priority and q.next_attempt_at > statement_timestamp()
               order by q.next_attempt_at limit $2) q
-          join @rate_limit_reservations r on r.job_id = any(array[q.id]) and r.booked)
+          join @rate_limit_reservations r on r.job_id = any(array[q.id]) and r.booked),
+       coalesce((b.budget ->> 'daily')::bigint, 0), coalesce((b.budget ->> 'reserve')::bigint, 0)
   from names n
+ cross join lateral (select `+budgetsSQL+` -> n.channel as budget) b
   left join @channel_states c on c.channel = n.channel
   `+joinPauseSQL("n.channel")+`
   left join lateral (
@@ -129,7 +133,7 @@ func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withRepor
 			var c ChannelRow
 			var lag int64
 			err := row.Scan(&c.Name, timeScanner{&c.PausedAt}, &c.PausedWith, &c.PausedBy.Actor, &c.PausedBy.Reason,
-				timeScanner{&c.CircuitOpenedAt}, timeScanner{&c.ProbeAt}, &c.Due, &lag, &c.Limited)
+				timeScanner{&c.CircuitOpenedAt}, timeScanner{&c.ProbeAt}, &c.Due, &lag, &c.Limited, &c.Budget.Daily, &c.Budget.Reserve)
 			c.Lag = fromMicros(lag)
 			known = append(known, c)
 			return err

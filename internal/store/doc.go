@@ -14,7 +14,7 @@
 //
 // The other files have one table or concept each:
 //
-//	Pre-send checks  rate_limits, categories, tenant_limits, tenant_admissions, suppressions, groups, digests, holds, channels, hooks
+//	Pre-send checks  rate_limits, categories, tenant_limits, tenant_admissions, budgets, suppressions, groups, digests, holds, channels, hooks
 //	Reads            jobs, list, recipients, diagnosis, stats, tenant_usage, workers
 //	Operators        operations, redrive, background_redrives, erase, auth, tenant_keys, tenant_senders
 //	Reports          reports, settle

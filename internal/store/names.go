@@ -92,6 +92,14 @@ func (s *Store) TenantsWithPrefix(ctx context.Context, pool *pgxpool.Pool, prefi
 	return s.readNames(ctx, pool, tenantsWithPrefixSQL, prefix, limit)
 }
 
+var tenantlessChannelsSQL = register(`
+select distinct n.channel from (select n.tenant, n.channel from @notifications n order by n.id desc limit 1000) n where n.tenant = ''`)
+
+// TenantlessChannels returns the channels on which one of the newest 1,000 jobs has no tenant.
+func (s *Store) TenantlessChannels(ctx context.Context, pool *pgxpool.Pool) ([]string, error) {
+	return s.readNames(ctx, pool, tenantlessChannelsSQL)
+}
+
 var purgingTenantsSQL = register(`select p.tenant from @tenant_purges p where p.finished_at is null order by p.started_at limit 1000`)
 
 // PurgingTenants returns the tenants of the oldest running purges.

@@ -101,7 +101,7 @@ func (p *planTables) samplePlans() map[string]planned {
 			sql: p.store.sql(channelStatesSQL), args: []any{AheadCap + 1, limitedCap}, most: 9 * (AheadCap + 1), walks: true, sorts: 1, // of channels, of which there are three
 			reads: []string{
 				"Seq Scan on workers", "channel_states_pkey", "notification_queue_due", "operations_channel", "rate_limit_reservations_pkey",
-				jobByID, outcomeByID,
+				jobByID, outcomeByID, "tenant_limits_pkey",
 			},
 		},
 		"outcomes": {

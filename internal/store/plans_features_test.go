@@ -183,7 +183,7 @@ func (p *planTables) reportPlans() map[string]planned {
 		"evidence":     plan(evidenceSQL, []any{ids, texts}, job, attempt, byJob, "report_counts_pkey"),
 		"lock":         plan(lockUnsettledSQL, settlements, live, ended),
 		"settle":       plan(settleSQL, settlements, job, live, ended, "rate_limit_reservations_pkey", "worker_options_pkey"),
-		"prove":        plan(proveSQL, []any{ids}, job, attempt, optionsByName),
+		"prove":        plan(proveSQL, []any{ids}, job, attempt, optionsByName, "tenant_limits_pkey"),
 		"drop":         plan(dropAttemptsSQL, []any{ids}, live, attempt, byJob, optionsByName),
 		"deadline":     plan(moveDeadlineSQL, []any{pgUUID(anID)}, job, live),
 		"list":         plan(reportsSQL, []any{ids}, byJob),
@@ -267,8 +267,17 @@ func (p *planTables) usagePlans() map[string]planned {
 		"tenant":  {sql: p.store.sql(dailyUsageOfTenantSQL), args: (&UsageFilter{Tenant: new("a")}).args(planBatch), reads: []string{totals, log}, sorts: 1},
 		"compact": {sql: p.store.sql(compactUsageSQL), args: []any{planBatch, "", pgUUID(uuid.Nil), pgUUID(uuid.Nil)}, reads: []string{log}, walks: true, bounds: map[string]string{log: "id = "}},
 		"rate":    {sql: p.store.sql(rateBucketsSQL), args: []any{[]string{"a"}}, reads: []string{"tenant_rates_pkey"}},
-		"promote": {sql: p.store.sql(promoteSQL), args: []any{uuids(p.ids()), time.Now()}, reads: []string{queue}},
-		"prune":   {sql: p.store.sql(pruneQuotaSQL), args: []any{planBatch}, reads: []string{reserved}, walks: true},
+		"top spender": {
+			sql: p.store.sql(topSpenderSQL), args: []any{"EMAIL"},
+			reads: []string{"tenant_usage_day", log, "notification_outcomes_pkey", "notifications_pkey"}, walks: true, sorts: 2,
+		},
+		"top waiting": {
+			sql: p.store.sql(topWaitingSQL), args: []any{[]string{"EMAIL"}},
+			reads: []string{"notification_queue_due", "notifications_pkey", "tenant_limits_pkey"}, sorts: 1, most: 30_000, walks: true,
+		},
+		"tenantless": {sql: p.store.sql(tenantlessChannelsSQL), reads: []string{"notifications_pkey"}, most: 1000, walks: true},
+		"promote":    {sql: p.store.sql(promoteSQL), args: []any{uuids(p.ids()), time.Now()}, reads: []string{queue}},
+		"prune":      {sql: p.store.sql(pruneQuotaSQL), args: []any{planBatch}, reads: []string{reserved}, walks: true},
 		"release": {
 			sql: p.store.sql(releaseQuotaSQL), args: quotaReservationColumns.args(make([]QuotaReservation, planBatch)),
 			reads: []string{reserved}, bounds: map[string]string{reserved: "job_id = "},

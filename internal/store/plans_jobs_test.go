@@ -58,8 +58,8 @@ func (p *planTables) recordPlans() map[string]planned {
 	sent := located[:len(located)-1]
 	key := "notification_queue_pkey"
 	return map[string]planned{
-		"sent":       {sql: p.store.sql(sentSQL), args: located, hashed: true, reads: []string{ctidScan, optionsByName}, bounds: map[string]string{ctidScan: "ctid = ANY"}},
-		"sent by id": {sql: p.store.sql(sentByIDSQL), args: sent, reads: []string{key, optionsByName}},
+		"sent":       {sql: p.store.sql(sentSQL), args: located, hashed: true, reads: []string{ctidScan, optionsByName, "tenant_limits_pkey"}, bounds: map[string]string{ctidScan: "ctid = ANY"}},
+		"sent by id": {sql: p.store.sql(sentByIDSQL), args: sent, reads: []string{key, optionsByName, "tenant_limits_pkey"}},
 		"ended":      {sql: p.store.sql(endedSQL), args: endedArgs(batch), reads: []string{key, "rate_limit_reservations_pkey", optionsByName}},
 		"retry":      {sql: p.store.sql(retrySQL), args: retryArgs(batch), reads: []string{key}},
 		"release":    {sql: p.store.sql(releaseSQL), args: releaseArgs(batch.Released), reads: []string{key}},

@@ -113,10 +113,7 @@ const sentTemplate = `
 with {end}, event as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
     select event, id, {sent}, redrive_count, attempt_count from gone where $4
-), used as (
-    insert into @tenant_usage_log (tenant, channel, day, sent)
-    select tenant, channel, (statement_timestamp() at time zone 'UTC')::date, count(*) from gone where tenant <> '' group by tenant, channel
-)
+), used as (` + countUsageSQL + `)
 select array_agg(id) from gone`
 
 var (

@@ -118,10 +118,7 @@ with last as materialized (
     update @notification_attempts a set effect = 'sent'
       from last l where a.id = any(array[l.id]) and a.redrive_count = l.redrive_count and a.number = l.number
     returning a.id, l.tenant, l.channel
-), billed as (
-    insert into @tenant_usage_log (tenant, channel, day, sent)
-    select tenant, channel, (statement_timestamp() at time zone 'UTC')::date, 1 from gone where tenant <> ''
-), finished as (` + noteFinishedSQL + `)
+), billed as (` + countUsageSQL + `), finished as (` + noteFinishedSQL + `)
 select id from gone`)
 
 // Ends the jobs that are in the queue, and changes the outcome of those that have failed. A cancelled job stays cancelled.

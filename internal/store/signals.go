@@ -23,6 +23,7 @@ const (
 	RuleRequests
 	RuleSenders
 	RuleOptOuts // of users
+	RuleBudgets
 
 	allRules Rules = 1<<iota - 1
 )
@@ -31,7 +32,7 @@ const (
 // not pinned, where a sequential scan could read a large table that was emptied.
 const rulesSQL = `(select nullif(0
     + coalesce((select 1 from @suppressions r order by r.address_hash limit 1), 0)
-    + coalesce((select 2 from @tenant_limits r order by r.tenant limit 1), 0)
+    + coalesce((select 2 + 64 * (` + budgetsSQL + ` is not null)::int from @tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from @tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from @tenant_senders r order by r.tenant limit 1), 0)
     + coalesce((select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1), 0)

@@ -111,13 +111,14 @@ select statement_timestamp(), exists (select from pg_tables where schemaname = $
 
 var queuedTenantsSQL = register(`select distinct q.tenant from @notification_queue q`)
 
-// LimitsOfQueuedTenants returns the effective limits of the tenants that have jobs. It scans the whole queue, so use it only in tests.
+// LimitsOfQueuedTenants returns the effective limits of the tenants that have jobs, and the budgets. It scans the whole
+// queue, so use it only in tests.
 func (s *Store) LimitsOfQueuedTenants(ctx context.Context, q Querier) ([]TenantLimits, error) {
 	tenants, err := collect(ctx, q, s.sql(queuedTenantsSQL), nil, pgx.RowTo[string])
 	if err != nil {
 		return nil, err
 	}
-	return s.LimitsOfTenants(ctx, q, tenants)
+	return s.LimitsOfTenants(ctx, q, append(tenants, AllTenants))
 }
 
 var dueSoonSQL = register(`
@@ -129,6 +130,7 @@ select count(*)
            and not exists (select from @notifications n join @notification_queue p on p.id = n.fallback_for where n.id = q.id))
    and not ` + pausedSQL("q.channel") + `
    and (q.status = {processing} or q.channel || ' ' || (q.priority = {high})::text || ' ' || q.tenant <> all($3::text[])
+        and q.channel || ' ' || (q.priority = {high})::text || ' ' || chr(10) <> all($3::text[])
         and not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null)
         and ($4::boolean or strpos(q.subqueue, '` + resolveMark + `') = 0) and ($5::boolean or strpos(q.subqueue, '` + prepareMark + `') = 0))
     or q.status = {pending} and exists (select from @notifications n where n.id = q.id and not ` + jobUnexpiredSQL + `)

@@ -286,7 +286,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 	}
 	_, err := pgx.ForEachRow(rows, targets, func() error {
 		q := quotas[number]
-		if q.CountCopies {
+		if q.CountCopies || q.Tenant == AllTenants {
 			count += r.Copies
 		} else {
 			r.Copies = 0

@@ -23,7 +23,7 @@ type TenantLimits struct {
 	LimitOptions
 	Tenant              string
 	Rate                float64          // per second
-	Quotas              map[string]Quota // by channel
+	Quotas              map[string]Quota // by channel; those of AllTenants are the budgets
 	Backlog, Weight     int
 	BacklogReserve      int
 	Horizon             time.Duration
@@ -57,7 +57,7 @@ func inherited[T comparable](l *TenantLimits, name string, own, byDefault T) T {
 // check_request_limits() and cap_room() do the same.
 func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
 	e := *l
-	if defaults == nil {
+	if defaults == nil || l.Tenant == AllTenants {
 		return e
 	}
 	if e.olderAt = defaults.UpdatedAt; e.olderAt.After(e.UpdatedAt) {
@@ -119,7 +119,7 @@ func (l *TenantLimits) HasQuota(channel string) bool {
 
 // Release 0.3.0 changes a backlog limit without its reserve, so a reserve that is not below the limit is ignored.
 // check_request_limits() does the same.
-const tenantLimitColumnsSQL = `l.tenant, l.rate, l.quotas::text, l.backlog,
+const tenantLimitColumnsSQL = `l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
        case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,
        l.options::text`
 
@@ -140,9 +140,9 @@ func scanTenantLimits(row pgx.CollectableRow) (l TenantLimits, err error) {
 
 var tenantLimitsSQL = register(`select ` + tenantLimitColumnsSQL + ` from @tenant_limits l where l.tenant = any($1::text[])`)
 
-// OwnLimits returns the stored rows of the given tenants and of DefaultLimits, by tenant.
+// OwnLimits returns the stored rows of the given tenants, of DefaultLimits and of AllTenants, by tenant.
 func (s *Store) OwnLimits(ctx context.Context, q Querier, tenants ...string) (map[string]*TenantLimits, error) {
-	rows, err := collect(ctx, q, s.sql(tenantLimitsSQL), []any{append([]string{DefaultLimits}, tenants...)}, scanTenantLimits)
+	rows, err := collect(ctx, q, s.sql(tenantLimitsSQL), []any{append([]string{DefaultLimits, AllTenants}, tenants...)}, scanTenantLimits)
 	own := make(map[string]*TenantLimits, len(rows))
 	for i := range rows {
 		own[rows[i].Tenant] = &rows[i]

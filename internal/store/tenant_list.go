@@ -21,6 +21,7 @@ union
 select u.tenant from generate_series($3::int, $4::int) d
  cross join lateral (select distinct u.day, u.tenant from @tenant_usage u
                       where isfinite(u.day) and (u.day, u.tenant) >= (date 'epoch' + d, $1::text) and u.day <= date 'epoch' + d
+                        and u.tenant <> chr(10)
                       order by u.day, u.tenant limit $2::int) u`)
 
 // ActiveTenants returns, in order, up to limit tenants that have a stored job or usage in today's month. from is inclusive.

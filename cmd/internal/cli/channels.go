@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"net/http"
@@ -58,6 +59,110 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 			return nil
 		}
 	}
+}
+
+type budgetRequest struct {
+	Daily   int64  `json:"daily"`
+	Reserve int64  `json:"reserve"`
+	Reason  string `json:"reason"`
+}
+
+func budgetsCommand() command {
+	return command{
+		name: "budgets", args: "[set|delete CHANNEL]", summary: "list or change the daily budgets of channels",
+		more:    "A budget covers all tenants and jobs without one. Jobs over it wait until midnight UTC.",
+		example: `notifyq budgets set SMS -daily 1000 -reserve 100 -reason "limit the bill"`,
+		prepare: func(flags *flag.FlagSet) run {
+			var b budgetRequest
+			flags.Int64Var(&b.Daily, "daily", 0, "`number` of jobs per day")
+			flags.Int64Var(&b.Reserve, "reserve", 0, "`number` of those that only HIGH jobs may use; unchanged if omitted")
+			reason := bindReason(flags)
+			return func(s *session, ctx context.Context, args []string) error {
+				given := map[string]bool{}
+				flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
+				plain := !given["daily"] && !given["reserve"]
+				switch {
+				case len(args) == 0 && plain:
+					return s.listBudgets(ctx)
+				case len(args) != 2 || args[1] == "" || (args[0] != "set" || !given["daily"]) && (args[0] != "delete" || !plain):
+					return usageError("expected set CHANNEL -daily NUMBER, or delete CHANNEL")
+				}
+				if err := s.needReason(ctx, reason); err != nil {
+					return err
+				}
+				if b.Reason = *reason; plain {
+					return s.changeBudget(ctx, http.MethodDelete, args[1], "?reason="+url.QueryEscape(*reason), nil)
+				}
+				return s.setBudget(ctx, args[1], b, !given["reserve"])
+			}
+		},
+	}
+}
+
+func (s *session) budgets(ctx context.Context) (all []*api.Budget, err error) {
+	var channels api.ChannelStates
+	_, err = s.get(ctx, "/channels", &channels)
+	for i := range channels.Items {
+		if b := channels.Items[i].Budget; b != nil {
+			all = append(all, b)
+		}
+	}
+	return all, err
+}
+
+func (s *session) listBudgets(ctx context.Context) error {
+	all, err := s.budgets(ctx)
+	if err == nil && len(all) == 0 && !s.json {
+		s.println("No channel has a budget.")
+	}
+	for _, b := range all {
+		raw, failed := json.Marshal(b)
+		err = errors.Join(err, failed, s.printBudget(b, raw))
+	}
+	return err
+}
+
+func (s *session) setBudget(ctx context.Context, channel string, b budgetRequest, keepReserve bool) error {
+	if keepReserve {
+		all, err := s.budgets(ctx)
+		if err != nil {
+			return err
+		}
+		for _, old := range all {
+			if old.Channel == channel || b.Reserve == 0 && strings.EqualFold(old.Channel, channel) {
+				b.Reserve = old.Reserve
+			}
+		}
+	}
+	return s.changeBudget(ctx, http.MethodPut, channel, "", b)
+}
+
+func (s *session) changeBudget(ctx context.Context, method, channel, query string, body any) error {
+	var after api.Budget
+	raw, err := s.request(ctx, method, "/channels/"+url.PathEscape(channel)+"/budget"+query, body, &after)
+	switch {
+	case hasStatus(err, http.StatusNotFound) && body == nil:
+		return &failure{exitNotFound, channel + " has no budget: see notifyq budgets"}
+	case hasStatus(err, http.StatusNotFound):
+		return &failure{exitNotFound, "unknown channel " + channel + ": see notifyq status"}
+	case err != nil:
+		return err
+	}
+	return s.printBudget(&after, raw)
+}
+
+func (s *session) printBudget(b *api.Budget, raw json.RawMessage) error {
+	text := b.Channel + ": " + number(int(b.Daily)) + " a day, " + number(int(b.Reserve)) + " reserved for HIGH jobs"
+	switch {
+	case s.json:
+		return s.object(raw)
+	case b.Daily == 0:
+		text = "Deleted the budget of " + b.Channel + "."
+	case b.Used != nil:
+		text += ", " + number(int(*b.Used)) + " used today"
+	}
+	s.println(text)
+	return nil
 }
 
 func bindReason(flags *flag.FlagSet) *string {

@@ -28,7 +28,7 @@ func commands() []command {
 		usersCommand(), tenantsCommand(), auditCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
 		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), sendersCommand(), suppressionsCommand(),
-		templatesCommand(),
+		budgetsCommand(), templatesCommand(),
 	}
 }
 

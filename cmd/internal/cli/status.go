@@ -198,6 +198,8 @@ func (s *session) channelTable(h *health, workersKnown bool) {
 			state = "paused"
 		case open:
 			state = "circuit open"
+		case c.Budget != nil && c.Budget.Used != nil && *c.Budget.Used >= c.Budget.Daily-c.Budget.Reserve:
+			state = "budget used"
 		}
 		if c.WaitSeconds > 0 { // jobs that wait for tenant limits are due, but have no lag
 			oldest = span(seconds(c.WaitSeconds))

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
 )
 
 func TestLimitsSetChangesOnlyTheGivenLimits(t *testing.T) {
@@ -72,4 +74,31 @@ func TestLimitsSetsCapsDefaultsAndExemptions(t *testing.T) {
 	}
 	l.ok(t, "limits", "delete", "-defaults", "-reason", "r")
 	require.Regexp(t, `Caps:? +policies 8\n`, l.ok(t, "limits", "show", "acme"))
+}
+
+func TestBudgetsKeepTheirReserve(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	l.ok(t, "budgets", "set", "SMS", "-daily", "10", "-reserve", "2", "-reason", "r")
+	l.ok(t, "budgets", "set", "SMS", "-daily", "20", "-reason", "r")
+	for _, bad := range []string{"set SMS", "set SMS -daily 0", "set SMS -daily 2", "set SMS -daily 1000000001", "delete SMS -daily 1", "-daily 5"} {
+		require.Equal(t, exitUsage, l.run(t, strings.Fields("budgets "+bad+" -reason r")...).code, bad)
+	}
+	require.Equal(t, "SMS: 20 a day, 2 reserved for HIGH jobs, 0 used today\n", l.ok(t, "budgets"))
+	l.ok(t, "budgets", "delete", "SMS", "-reason", "r")
+	require.Equal(t, exitNotFound, l.run(t, "budgets", "delete", "SMS", "-reason", "r").code)
+}
+
+func TestDefaultLimitsWarnAboutJobsWithoutATenant(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	for _, tenant := range []string{"acme", ""} {
+		_, err := l.client.ForTenant(tenant).Schedule(t.Context(), notifyq.Notification{
+			IdempotencyKey: "k", Channel: notifyq.ChannelSMS, Recipient: "+14155550123", Payload: []byte(`{}`),
+		})
+		require.NoError(t, err)
+		warning := l.run(t, "limits", "set", "-defaults", "-daily", "SMS=10", "-reason", "r").err
+		require.Equal(t, tenant == "", strings.Contains(warning, "Recent SMS jobs have no tenant"), warning)
+	}
+	require.Empty(t, l.run(t, "limits", "delete", "-defaults", "-reason", "r").err)
 }

@@ -110,6 +110,9 @@ limits delete | acme -reason r
 senders set | acme acme.example -reason r
 senders show | acme
 senders delete | acme -reason r
+budgets set | SMS -daily 1000 -reason r
+budgets |
+budgets delete | SMS -reason r
 suppressions add | eve@example.com -channel EMAIL -reason r
 suppressions list |
 suppressions remove | eve@example.com -reason r

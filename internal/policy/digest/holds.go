@@ -128,7 +128,7 @@ const (
 	maxHold = time.Hour // corrects for clock drift
 )
 
-// withinTenantQuotas stops the items whose tenants have no quota left for a digest, and returns the rest. It reserves
+// withinTenantQuotas stops the items that have no quota or budget left for a digest, and returns the rest. It reserves
 // nothing, because a reservation belongs to a claim.
 func (c Check) withinTenantQuotas(ctx context.Context, items []*gate.Job) ([]*gate.Job, error) {
 	type flow struct {
@@ -154,11 +154,11 @@ func (c Check) withinTenantQuotas(ctx context.Context, items []*gate.Job) ([]*ga
 }
 
 func (c Check) quotaVerdict(ctx context.Context, j *gate.Job) (gate.Verdict, error) {
-	limits := c.Tenants.Of(j.Tenant)
-	if limits == nil || !limits.HasQuota(j.Channel) {
+	r, _ := c.Tenants.Request(j.Claimed, j.Token, c.Tenants.Of(j.Tenant))
+	if r.Budgets == nil && !r.Limits.HasQuota(j.Channel) {
 		return gate.Verdict{}, nil
 	}
-	requests := []tenant.Request{{Claimed: j.Claimed, Token: j.Token, Limits: limits, High: isHigh(j)}}
+	requests := []tenant.Request{r}
 	state := tenant.StateFor(requests...)
 	if err := c.Store.ReadTenantState(ctx, c.Pool, state); err != nil {
 		return gate.Verdict{Action: gate.Wait, Reason: store.WaitsForPolicy, Delay: retryAfter}, err
@@ -170,7 +170,7 @@ func (c Check) quotaVerdict(ctx context.Context, j *gate.Job) (gate.Verdict, err
 	case left < minHold:
 		return gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest, Delay: max(left, retryAfter)}, nil
 	default:
-		c.Tenants.Hold(limits, j.Channel, j.Priority, time.Now().Add(min(left, maxHold)))
+		c.Tenants.HoldRefused(&requests[0], time.Now().Add(min(left, maxHold)))
 		return gate.Verdict{Action: gate.Release}, nil
 	}
 }

@@ -13,12 +13,13 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Request asks to start one job under its tenant's rate and quota.
+// Request asks to start one job under its tenant's rate and quota, and its channel's budget.
 type Request struct {
 	*store.Claimed
-	Token  uuid.UUID
-	Limits *store.TenantLimits
-	High   bool
+	Token   uuid.UUID
+	Limits  *store.TenantLimits
+	Budgets *store.TenantLimits // nil unless a budget covers the channel
+	High    bool
 	// Early marks a job that is still waiting for a slot. It is admitted only if its tenant is far from its limits, so that
 	// it takes nothing from a job that could start sooner.
 	Early bool
@@ -26,8 +27,10 @@ type Request struct {
 	Copies int64
 
 	// Decide sets the remaining fields.
-	RetryAt   time.Time // by the database's clock; zero if the job is admitted
-	OverQuota bool      // the quota refused the job, not the rate
+	RetryAt    time.Time // by the database's clock; zero if the job is admitted
+	OverQuota  bool      // a quota or budget refused the job, not the rate
+	overBudget bool      // it was a budget
+	retryDue   bool      // that budget has reserved a unit for a due job, which may be another tenant's
 	// WaitsFor is set if the quota has room for smaller jobs. Only this job waits, and its tenant is not held.
 	WaitsFor string
 }
@@ -70,15 +73,27 @@ func StateFor(requests ...Request) *store.TenantState {
 		if r.Limits.Rate > 0 {
 			state.Rates[r.Tenant] = &store.RateBucket{}
 		}
-		for channel := range store.Covering(r.Channel) {
-			if key, limit := (store.QuotaKey{Tenant: r.Tenant, Channel: channel}), r.Limits.Quotas[channel]; limit != (store.Quota{}) {
-				use := cmp.Or(state.Quotas[key], &store.QuotaUse{Limit: limit, CountCopies: r.Limits.CountCopies})
-				use.Jobs, use.Copies = append(use.Jobs, r.ID), use.Copies+r.Copies
-				state.Quotas[key] = use
-			}
+		addQuotas(state, r.Limits, r.Claimed, r.Copies)
+		if r.Budgets != nil {
+			addQuotas(state, r.Budgets, r.Claimed, 0)
 		}
 	}
 	return state
+}
+
+func addQuotas(state *store.TenantState, l *store.TenantLimits, job *store.Claimed, copies int64) {
+	for channel := range store.Covering(job.Channel) {
+		if key, limit := (store.QuotaKey{Tenant: l.Tenant, Channel: channel}), l.Quotas[channel]; limit != (store.Quota{}) {
+			use := cmp.Or(state.Quotas[key], &store.QuotaUse{Limit: limit, CountCopies: l.CountCopies})
+			use.Jobs, use.Copies = append(use.Jobs, job.ID), use.Copies+copies
+			state.Quotas[key] = use
+		}
+	}
+}
+
+// budgetsOf is like quotasOf for the budgets.
+func budgetsOf(state *store.TenantState, channel string) []store.QuotaKey {
+	return quotasOf(state, store.QuotaKey{Tenant: store.AllTenants, Channel: channel})
 }
 
 // quotasOf returns the keys of the quotas in state that cover a tenant's channel, the most general one first.
@@ -92,7 +107,7 @@ func quotasOf(state *store.TenantState, of store.QuotaKey) (keys []store.QuotaKe
 }
 
 // Decide admits or refuses each request, and updates the rate buckets in state. Requests must be ordered by priority, with
-// the early ones last. A job uses its rate and all its quotas, or none of them.
+// the early ones last. A job uses its rate and all its quotas and budgets, or none of them.
 func Decide(state *store.TenantState, requests []Request, random float64) (changes store.QuotaChanges) {
 	buckets, quotas := map[string]*bucket{}, map[store.QuotaKey]*quota{}
 	var covering []*quota
@@ -103,13 +118,15 @@ func Decide(state *store.TenantState, requests []Request, random float64) (chang
 		}
 		if i == 0 || r.quotaKey() != requests[i-1].quotaKey() {
 			covering = covering[:0]
-			for n, key := range quotasOf(state, r.quotaKey()) {
+			keys := append(quotasOf(state, r.quotaKey()), budgetsOf(state, r.Channel)...)
+			for n, key := range keys {
 				if quotas[key] == nil {
 					writes := &changes
-					if n > 0 { // the most general quota has the same reservations, and each must be written once
+					if n > 0 && keys[n-1].Tenant == key.Tenant { // the most general quota has the same reservations, and each must be written once
 						writes = &store.QuotaChanges{}
 					}
 					quotas[key] = newQuota(state.Quotas[key], state.Now, writes)
+					quotas[key].budget = key.Tenant == store.AllTenants
 				}
 				covering = append(covering, quotas[key])
 			}
@@ -134,6 +151,7 @@ func (r *Request) decide(b *bucket, quotas []*quota, random float64) {
 		}
 		if p := q.full(r.ID, r.High); p != nil {
 			r.RetryAt, r.OverQuota = q.refuse(r, p), true
+			r.overBudget, r.retryDue = q.budget, q.budget && !q.blocksAll(r.High)
 			return
 		}
 	}

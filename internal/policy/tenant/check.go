@@ -8,9 +8,11 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Applies reports whether the job's tenant may have limits.
-func (*Limits) Applies(job *store.Claimed) bool {
-	return job.Tenant != "" && job.Rules.Has(store.RuleTenantLimits)
+// Applies reports whether the job's tenant may have limits, or its channel a budget. A deleted budget still matters if it is
+// cached, or may have delayed a retry.
+func (ls *Limits) Applies(job *store.Claimed) bool {
+	return job.Rules.Has(store.RuleTenantLimits) &&
+		(job.Tenant != "" || job.Rules.Has(store.RuleBudgets) || max(job.TriedFor, job.RefusedFor) > 0 || ls.Budgets(job.Channel) != nil)
 }
 
 // Decide releases the jobs of held tenants.
@@ -27,10 +29,14 @@ func (ls *Limits) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) err
 	return nil
 }
 
-// DelayedUntil returns until when a job's tenant may have held it, or zero. Nothing records when a rate or quota last refused a
-// job, so that is now while the tenant has one.
+// DelayedUntil returns until when a job's tenant or a budget may have held it, or zero. Nothing records when a rate, quota or
+// budget last refused a job, so that is now while one applies.
 func (ls *Limits) DelayedUntil(job *store.Claimed, now time.Time) time.Time {
-	switch l := ls.Of(job.Tenant); {
+	return latest(delayedUntil(ls.Of(job.Tenant), job, now), delayedUntil(ls.Of(store.AllTenants), job, now))
+}
+
+func delayedUntil(l *store.TenantLimits, job *store.Claimed, now time.Time) time.Time {
+	switch {
 	case l == nil:
 		return time.Time{}
 	case l.MayHold(job.Channel):

@@ -10,28 +10,30 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Wait is how long a flow has waited for its tenant's limits. If Paused and Quota are false, it waits for the rate.
+// Wait is how long a flow has waited for its tenant's limits or a budget. If Paused, Quota and Budget are false, it waits
+// for the rate.
 type Wait struct {
 	Tenant, Channel string
 	Paused, Quota   bool
+	Budget          bool
 	QuotaChannel    string // the channel of the full quota
 	ReserveLeft     bool   // the quota still has room for HIGH jobs
 	For             time.Duration
 }
 
-// ClearHeldLag zeroes the lag of the flows that wait for their tenant's pause, rate or quota, and returns their waits instead.
+// ClearHeldLag zeroes the lag of the flows that wait for their tenant's limits or a budget, and returns their waits instead.
 // Under a quota, lag starts no earlier than the current period, so that a reset does not report hours of lag.
 func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, flows []store.Backlog) (waits []Wait, err error) {
 	var tenants []string
 	for _, f := range flows {
-		if f.Lag > 0 && f.Tenant != "" {
+		if f.Lag > 0 {
 			tenants = append(tenants, f.Tenant)
 		}
 	}
 	if len(tenants) == 0 {
 		return nil, nil
 	}
-	limits, err := s.LimitsOfTenants(ctx, pool, slices.Compact(tenants))
+	limits, err := s.LimitsOfTenants(ctx, pool, append(slices.Compact(tenants), store.AllTenants))
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +61,11 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, flows
 			}
 			flows[i].Lag = min(flows[i].Lag, sinceReset(limit, state.Now))
 		}
-		if w.Paused || w.Quota || overRate[f.Tenant] {
+		for _, key := range budgetsOf(state, f.Channel) {
+			w.Budget = w.Budget || overQuota[store.FullQuota{QuotaKey: key, High: f.Priority == store.HighPriority}]
+			flows[i].Lag = min(flows[i].Lag, sinceReset(state.Quotas[key].Limit, state.Now))
+		}
+		if w.Paused || w.Quota || w.Budget || overRate[f.Tenant] {
 			waits, flows[i].Lag = append(waits, w), 0
 		}
 	}

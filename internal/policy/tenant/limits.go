@@ -1,16 +1,18 @@
-// Package tenant applies stored tenant limits in a worker.
+// Package tenant applies stored tenant limits and channel budgets in a worker.
 //
 // A tenant is held while it is paused or over a rate or quota. Its jobs stay due and unchanged, and claims skip its flows.
 // Holding or resuming a tenant therefore costs the same for any number of jobs, and preserves their order.
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/policy/gate"
@@ -33,8 +35,9 @@ type Limits struct {
 	readAt, reloadedAt time.Time
 	since              time.Time // by the database's clock
 
-	defaults atomic.Pointer[store.TenantLimits]
-	tenants  sync.Map // tenant name to *entry
+	hasBudgets atomic.Bool // saves a lookup for each job until a budget is set
+	defaults   atomic.Pointer[store.TenantLimits]
+	tenants    sync.Map // tenant name to *entry
 }
 
 // entry is one version of a tenant's effective limits. A new version has no holds.
@@ -47,6 +50,7 @@ type entry struct {
 type scope struct {
 	channel  string // "" for all
 	priority int16
+	tenant   string // set only for a budget, where it can be store.AllTenants
 }
 
 func (ls *Limits) entry(tenant string) *entry {
@@ -79,6 +83,29 @@ func (ls *Limits) Of(tenant string) *store.TenantLimits {
 	return nil
 }
 
+func (ls *Limits) budgets() *entry {
+	if ls == nil || !ls.hasBudgets.Load() {
+		return nil
+	}
+	return ls.entry(store.AllTenants)
+}
+
+// Budgets returns all budgets if one covers the channel, or else nil.
+func (ls *Limits) Budgets(channel string) *store.TenantLimits {
+	if e := ls.budgets(); e != nil && e.HasQuota(channel) {
+		return &e.TenantLimits
+	}
+	return nil
+}
+
+// Request returns a claim's request under the given limits of its tenant, which may be nil, and whether it needs an admission.
+func (ls *Limits) Request(job *store.Claimed, token uuid.UUID, l *store.TenantLimits) (r Request, needed bool) {
+	r = Request{Claimed: job, Token: token, Limits: cmp.Or(l, &noLimits), Budgets: ls.Budgets(job.Channel), High: job.Priority == store.HighPriority}
+	return r, r.Budgets != nil || Metered(l, job.Channel)
+}
+
+var noLimits store.TenantLimits
+
 // Weight returns a tenant's weight in the fair share.
 func (ls *Limits) Weight(tenant string) int {
 	if e := ls.entry(tenant); e != nil {
@@ -90,15 +117,38 @@ func (ls *Limits) Weight(tenant string) int {
 // Hold stops claims for a tenant's jobs of one priority, on one channel or on all if channel is empty. The hold ends at the
 // given local time, or when the tenant's limits are no longer those given.
 func (ls *Limits) Hold(limits *store.TenantLimits, channel string, priority int16, until time.Time) {
+	ls.hold(limits, scope{channel, priority, ""}, until)
+}
+
+// HoldBudget is like Hold for all jobs of a channel and priority.
+func (ls *Limits) HoldBudget(budgets *store.TenantLimits, channel string, priority int16, until time.Time) {
+	ls.hold(budgets, scope{channel, priority, store.AllTenants}, until)
+}
+
+// HoldRefused holds the jobs that a quota or budget would refuse as it has refused r.
+func (ls *Limits) HoldRefused(r *Request, until time.Time) {
+	switch {
+	case !r.overBudget:
+		ls.Hold(r.Limits, r.Channel, r.Priority, until)
+	case r.Budgets == nil: // the budget changed during the admission
+	case r.retryDue:
+		ls.hold(r.Budgets, scope{r.Channel, r.Priority, r.Tenant}, until)
+	default:
+		ls.HoldBudget(r.Budgets, r.Channel, r.Priority, until)
+	}
+}
+
+func (ls *Limits) hold(limits *store.TenantLimits, s scope, until time.Time) {
 	if e := ls.entry(limits.Tenant); e != nil && e.SameVersion(limits) {
-		e.heldUntil.Store(scope{channel, priority}, until)
+		e.heldUntil.Store(s, until)
 	}
 }
 
 // Held reports whether a tenant's jobs of a channel and priority must stay in the queue.
 func (ls *Limits) Held(tenant, channel string, priority int16, now time.Time) bool {
-	e := ls.entry(tenant)
-	return e != nil && (e.Paused() || e.held(scope{"", priority}, now) || e.held(scope{channel, priority}, now))
+	e, b := ls.entry(tenant), ls.budgets()
+	return e != nil && (e.Paused() || e.held(scope{"", priority, ""}, now) || e.held(scope{channel, priority, ""}, now)) ||
+		b != nil && (b.held(scope{channel, priority, store.AllTenants}, now) || b.held(scope{channel, priority, tenant}, now))
 }
 
 func (e *entry) held(s scope, now time.Time) bool {
@@ -156,6 +206,9 @@ func (ls *Limits) refreshFor(ctx context.Context, jobs []*gate.Job) error {
 // Put adds stored rows to the copy.
 func (ls *Limits) Put(limits ...store.TenantLimits) {
 	for _, l := range limits {
+		if l.Tenant == store.AllTenants {
+			ls.hasBudgets.Store(len(l.Quotas) > 0)
+		}
 		defaults := ls.defaults.Load()
 		if l.Tenant == store.DefaultLimits {
 			if defaults == nil || !defaults.UpdatedAt.Equal(l.UpdatedAt) {

@@ -45,6 +45,7 @@ type quota struct {
 	now      time.Time
 	periods  [2]Period // longest first
 	reserved map[uuid.UUID]*store.QuotaReservation
+	budget   bool // it covers all tenants, and counts no copies
 	ample    bool // it is far from full
 	changes  *store.QuotaChanges
 	refused  time.Time // the earliest due time of a refused job
@@ -116,7 +117,7 @@ func (q *quota) without(units int64, job uuid.UUID, high bool) *Period {
 func (q *quota) postpone(r *Request) (until time.Time, waitsFor string) {
 	units := 1 + r.Copies
 	p := q.without(units, r.ID, r.High)
-	if p == nil || r.Copies == 0 {
+	if p == nil || r.Copies == 0 || q.budget {
 		return time.Time{}, ""
 	}
 	usable := func(p *Period) int64 {
@@ -145,8 +146,11 @@ func (q *quota) reserve(r *Request) {
 		QuotaKey: r.quotaKey(), JobID: r.ID, Token: r.Token, Day: store.DayOf(q.now), RedriveCount: r.RedriveCount, Attempt: r.AttemptCount,
 		InFlight: true, ActiveAt: q.now, High: r.High, Copies: r.Copies,
 	}
+	if q.budget {
+		next.Tenant, next.Copies = store.AllTenants, 0
+	}
 	if old := q.reserved[r.ID]; old != nil {
-		if old.InFlight && old.Copies >= r.Copies {
+		if old.InFlight && old.Copies >= next.Copies {
 			return
 		}
 		next.Copies = max(next.Copies, old.Copies)

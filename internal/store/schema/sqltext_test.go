@@ -33,6 +33,7 @@ var joined = map[string]struct {
 	"internal/store/list.go":                {1, "constant parts, chosen by the filters, and index scans"},
 	"internal/store/failures.go":            {1, walks},
 	"internal/store/requests.go":            {1, "constants"},
+	"internal/store/budgets.go":             {1, "constants"},
 	"internal/store/processes.go":           {1, "constants"},
 	"internal/store/tenant_limits.go":       {1, "constants"},
 	"internal/store/erase.go":               {1, walks},

@@ -49,6 +49,7 @@ var quick = []string{
 	"TestCategoryQuietHoursOverridesAndEssential",
 	"TestReserveKeepsARecipientsSlotsForLoginCodes",
 	"TestQuotaIsKeptForTheJobsOfACrashedWorker",
+	"TestBudgetChangesReachARunningWorker",
 	"TestBacklogAndHorizonHoldOnEveryPath",
 	// Groups, digests and fallbacks
 	"TestPausedGroupWaitsUntilItIsResumed",

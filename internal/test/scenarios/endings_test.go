@@ -195,7 +195,7 @@ func (l *ledger) endedEarly(p, j *job) bool {
 func (l *ledger) mayBeLimited(j *job) bool {
 	movedTwice := len(l.changes(j.requests[0], j.channel())) > 2 // a second move soon after the first waits
 	return l.setup.has("breaker") || j.has("prepare") || l.lostClaim(j) || movedTwice || l.zoneChanged(j) || l.ever(func(s settings) bool {
-		return len(s.all("limit")) > 0 || s.policy(j).has("max") || s.quota(j.Tenant, j.Channel).exists()
+		return len(s.all("limit")) > 0 || s.policy(j).has("max") || s.quota(j.Tenant, j.Channel).exists() || s.budget(j.Channel).exists()
 	})
 }
 

@@ -63,6 +63,7 @@ var settingSteps = []feature{
 	func(g *generator) string { return "senders tenant=" + g.pick(tenants...) },
 	func(g *generator) string { return "rate tenant=" + g.pick(tenants...) },
 	(*generator).defaults,
+	func(g *generator) string { return "budget channel=" + g.pick(channels...) + g.size() },
 	func(g *generator) string {
 		return "backlog tenant=" + g.pick(tenants...) + g.pick(" max=4", " max=8", " max=6 reserve=3")
 	},

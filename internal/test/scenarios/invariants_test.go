@@ -48,6 +48,7 @@ var invariants = []struct {
 	{"usage", usageCountsSentJobs},
 	{"deliverability", deliverabilityCountsReportedJobs},
 	{"quota", quotasHold},
+	{"budget", budgetsHold},
 	{"limit", windowsHold},
 	{"backlog", backlogsHold},
 	{"ending", everyEndingHasACause},

@@ -1,6 +1,8 @@
 package scenarios
 
 import (
+	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -119,10 +121,30 @@ func samePeriod(quota step, earlier, later time.Time) bool {
 
 // Sent jobs and jobs in doubt never exceed a quota. A new quota also counts the jobs that were sent earlier in its period.
 func quotasHold(l *ledger, fail failFunc) {
+	periodsHold(l, fail, func(s settings, c *call) step { return s.quota(c.Tenant, c.Channel) }, false)
+}
+
+// A budget is a quota that all tenants share.
+func budgetsHold(l *ledger, fail failFunc) {
+	periodsHold(l, fail, func(s settings, c *call) step { return s.budget(c.Channel) }, true)
+}
+
+func (s settings) budget(channel notifyq.Channel) step { return s.find("budget channel=%s", channel) }
+
+func (r *runner) setBudget(ctx context.Context, s step) (err error) {
+	if channel := notifyq.Channel(s.text("channel")); s.verb == "budget" {
+		err = r.app.SetBudget(ctx, channel, notifyq.Budget{Daily: int64(s.number("max")), Reserve: int64(s.number("reserve"))}, op)
+	} else if r.current().budget(channel).exists() {
+		err = r.app.DeleteBudget(ctx, channel, op)
+	}
+	return cmp.Or(err, r.set(ctx, s))
+}
+
+func periodsHold(l *ledger, fail failFunc, limitOf func(settings, *call) step, shared bool) {
 	for i, c := range l.calls {
-		quota := func(s settings) step { return s.quota(c.Tenant, c.Channel) }
+		quota := func(s settings) step { return limitOf(s, c) }
 		counted := filter(l.calls[:i], func(e *call) bool {
-			return e.Tenant == c.Tenant && e.Channel == c.Channel &&
+			return (shared || e.Tenant == c.Tenant) && e.Channel == c.Channel &&
 				l.runs[c.start.run].always(func(s settings) bool { return samePeriod(quota(s), l.runs[e.start.run].start.at, c.start.at) })
 		})
 		used := filter(counted, func(e *call) bool {

@@ -263,7 +263,7 @@ func (r *runner) finishRun(ctx context.Context) (err error) {
 		return nil
 	}
 	polls := patiently
-	if !r.draining && (r.setup.has("breaker") || len(r.current().all("quota")) > 0 || r.current().find("defaults").has("daily-email")) {
+	if !r.draining && (r.setup.has("breaker") || len(r.current().all("quota"))+len(r.current().all("budget")) > 0 || r.current().find("defaults").has("daily-email")) {
 		polls = briefly
 	}
 	wasBlocked := f.blocked

@@ -52,6 +52,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"pause-group-all": (*runner).pauseGroup, "resume-group-all": (*runner).pauseGroup,
 	"pause-tenant": (*runner).setLimits, "resume-tenant": (*runner).setLimits,
 	"quota": (*runner).setLimits, "remove-quota": (*runner).setLimits,
+	"budget": (*runner).setBudget, "remove-budget": (*runner).setBudget,
 	"rate": (*runner).setLimits, "remove-rate": (*runner).setLimits,
 	"backlog": (*runner).setLimits, "remove-backlog": (*runner).setLimits,
 	"senders": (*runner).setSenders, "remove-senders": (*runner).setSenders,
@@ -69,7 +70,7 @@ var inverses = map[string]string{
 	"quota": "remove-quota", "rate": "remove-rate", "backlog": "remove-backlog", "policy": "remove-policy", "limit": "remove-limit",
 	"suppress": "unsuppress", "senders": "remove-senders", "provider": "repair",
 	"pause-group-all": "resume-group-all", "defaults": "remove-defaults",
-	"allow": "allow-all",
+	"allow": "allow-all", "budget": "remove-budget",
 }
 
 func inverse(s step) step {

@@ -192,7 +192,7 @@ type AuditEntry struct {
 	Reason     Text     `json:"reason" doc:"Can contain personal data. Hidden from keys restricted to a tenant"`
 	Tenant     Text     `json:"tenant"`
 	AllTenants bool     `json:"allTenants" doc:"The action was not limited to one tenant"`
-	Affected   int      `json:"affected" doc:"The number of jobs, events, notices, suppressions or tenants that a bulk action changed"`
+	Affected   int      `json:"affected" doc:"The number of jobs, events, notices, suppressions or tenants that a bulk action changed. For set_budget, the daily number of jobs"`
 	JobID      Text     `json:"jobId" format:"uuid"`
 	EventID    Text     `json:"eventId" format:"uuid"`
 	Channel    Text     `json:"channel"`

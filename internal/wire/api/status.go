@@ -62,6 +62,16 @@ type ChannelState struct {
 	WaitSeconds      float64  `json:"waitSeconds" minimum:"0" doc:"How long the oldest due job has been waiting"`
 	ReadyWaitSeconds float64  `json:"readyWaitSeconds" minimum:"0" doc:"Like waitSeconds, but ignoring tenants, destinations and recipients that are held back"`
 	RateLimited      int      `json:"rateLimited" minimum:"0" doc:"Number of jobs deferred by a recipient rate limit, among the next 300 due jobs of each priority"`
+	Budget           *Budget  `json:"budget,omitempty" doc:"The channel's own daily budget, if it has one"`
+}
+
+// Budget is a channel's daily budget.
+type Budget struct {
+	_       struct{} `additionalProperties:"true"`
+	Channel string   `json:"channel" example:"SMS"`
+	Daily   int64    `json:"daily" minimum:"0" doc:"The number of jobs per UTC day, or 0 after a deletion"`
+	Reserve int64    `json:"reserve" minimum:"0" doc:"The part that is kept for HIGH jobs"`
+	Used    *int64   `json:"used,omitempty" minimum:"0" doc:"Today's jobs that are sent, in flight or have an unknown outcome. Omitted in the response to a change"`
 }
 
 // ChannelStates lists channels.
