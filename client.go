@@ -87,6 +87,10 @@ type ClientConfig struct {
 	// ReportEvents makes RecordReports write events to the outbox: TopicDelivered, TopicBounced, TopicComplained,
 	// TopicDropped, and one for each suppression that it adds. It also enables TopicSuppressionRemoved.
 	ReportEvents bool
+
+	// RestoreEvents writes the events from which [Client.Replay] repeats opt-outs, erasures and purges: TopicSuppressionChanged,
+	// TopicPreferenceChanged, TopicRecipientErased and TopicTenantPurged. Set it on every client, and run a relay.
+	RestoreEvents bool
 	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
 	TenantWebhooks *TenantWebhooks
 
@@ -179,6 +183,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys, keys: keys}
+	c.store.RestoreEvents = cfg.RestoreEvents
 	c.background, c.hooked = dbpool.NewBackground(pool, c.log), dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads)
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)

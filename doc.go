@@ -109,6 +109,7 @@
 //   - Tell masked recipients apart: [Client.RecipientTagger]
 //   - Erase a person: [Client.Erase], [Client.EraseRecipient]
 //   - Delete a tenant: [Client.PurgeTenant], [Client.GetPurge]
+//   - Repair a restored database: [Client.Replay]
 //
 // # Job lifecycle
 //

@@ -25,6 +25,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // EraseParams selects the recipient or the user for [Client.Erase].
@@ -204,6 +205,12 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 		if err != nil {
 			return err
 		}
+		err = c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+			return []journal.Event{{Type: TopicRecipientErased, Tenant: *tenant, UserHash: k.Pseudonym(store.NameUser, p.User)}}
+		})
+		if err != nil {
+			return err
+		}
 		spellings := append([]string{p.User}, writtenAs(all[0].Recipients())...)
 		return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
 	})
@@ -237,7 +244,23 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 				return err
 			}
 		}
+		if err := c.writeErasureEvent(ctx, q, slices.Concat(found.numbers, recipients), tenant); err != nil {
+			return err
+		}
 		return c.store.RecordErasure(ctx, q, writtenAs(recipients), tenant, store.By(p.Operation), total.Erased)
+	})
+}
+
+// writeErasureEvent lists every spelling, because a backup may have only one. A replay erases the first that it finds.
+func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellings []string, tenant *string) error {
+	return c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+		e := journal.Event{Type: TopicRecipientErased, Tenant: *cmp.Or(tenant, new("")), AllTenants: tenant == nil}
+		for _, text := range spellings {
+			if hash := k.Pseudonym(store.NameAddress, address.Canonical("", text)); !slices.Contains(e.AddressHashes, hash) {
+				e.AddressHashes = append(e.AddressHashes, hash)
+			}
+		}
+		return []journal.Event{e}
 	})
 }
 
@@ -246,6 +269,7 @@ func (c *Client) eraseAll(
 	ctx context.Context, p *EraseParams, all []store.Erasure, finish func(context.Context, store.Querier, *Erased) error,
 ) (total Erased, err error) {
 	for i := 0; i < len(all) && err == nil; i++ {
+		all[i].Before = store.ReplayedAt(ctx)
 		err = c.erase(ctx, &all[i], &total)
 	}
 	if total != (Erased{}) { // an interrupted erasure is audited too, and a repeat could not find the erased spellings
@@ -335,7 +359,9 @@ func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total
 		var n int
 		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 			after = found[limit-1]
-			n, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased)
+			if n, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased); err == nil && !e.Before.IsZero() {
+				err = c.store.EndLostClaims(ctx, q, found[:limit])
+			}
 			return err
 		})
 		if err != nil {

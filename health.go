@@ -254,7 +254,7 @@ func fingerprints(settings []Setting) (all []registration.Setting) {
 // Register lets [Client.Health] compare this client's configuration with that of other processes, until ctx ends. Run it in a
 // goroutine of each process that serves the API. Workers and relays register themselves.
 //
-// It registers OnAmbiguous, MaxAttempts, ReportEvents, TenantWebhooks and the given settings, and renews them every 10 s. It
+// It registers OnAmbiguous, MaxAttempts, ReportEvents, RestoreEvents, TenantWebhooks and the given settings, and renews them every 10 s. It
 // keeps retrying while the database is unavailable. It returns an error only for invalid settings or a client returned by
 // [Client.ForTenant].
 func (c *Client) Register(ctx context.Context, settings ...Setting) error {
@@ -264,6 +264,7 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	all := append(fingerprints(settings), c.keys.Setting(),
 		registration.New(registration.Key{Name: "AMBIGUOUS_POLICY", Field: "OnAmbiguous"}, c.cfg.OnAmbiguous),
 		registration.New(registration.Key{Name: "MAX_RETRIES", Field: "MaxAttempts"}, c.cfg.MaxAttempts),
+		registration.New(registration.Key{Name: "RESTORE_EVENTS", Field: "RestoreEvents"}, c.cfg.RestoreEvents),
 		registration.New(registration.Key{Name: "REPORT_EVENTS", Field: "ReportEvents"}, c.cfg.ReportEvents))
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)

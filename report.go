@@ -91,7 +91,7 @@ type RecordedReports struct {
 	Settled int
 }
 
-// ReasonReported is the Reason of a SENT job whose unknown outcome was settled by a delivery report.
+// ReasonReported is the Reason of a SENT job whose unknown outcome was settled by a delivery report, or that [Client.Replay] ended.
 const ReasonReported = "reported"
 
 // Reports returns up to 1,000 of a job's delivery reports, oldest first, including those about a cc or bcc. EventID is not

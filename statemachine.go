@@ -63,7 +63,16 @@ var reportTransitions = map[Status][]Status{
 	StatusDeadLettered: {StatusSent},
 }
 
-// Terminal reports whether s is a final status, which only a redrive or a delivery report can change.
+// replayTransitions lists the transitions of a replay after a restore.
+var replayTransitions = map[Status][]Status{
+	StatusPending:      {StatusSent, StatusCancelled},
+	StatusProcessing:   {StatusSent, StatusCancelled},
+	StatusFailed:       {StatusSent},
+	StatusDeadLettered: {StatusSent},
+	StatusCancelled:    {StatusSent},
+}
+
+// Terminal reports whether s is a final status, which only a redrive, a delivery report or [Client.Replay] can change.
 func (s Status) Terminal() bool {
 	return s.valid() && len(automaticTransitions[s]) == 0
 }

@@ -59,6 +59,7 @@ func TestTransitionsMatchTheDatabase(t *testing.T) {
 		"automaticTransitions": {automaticTransitions, slices.Concat(recordingOperations, workerOperations)},
 		"operatorTransitions":  {operatorTransitions, operatorOperations},
 		"reportTransitions":    {reportTransitions, reportOperations},
+		"replayTransitions":    {replayTransitions, replayOperations},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -202,6 +203,15 @@ var operatorOperations = []jobOperation{
 		}
 		return err
 	}},
+}
+
+var replayOperations = []jobOperation{{"Replay of a send", "", replayOutcome("sent")}, {"Replay of a cancellation", "", replayOutcome("cancelled")}}
+
+func replayOutcome(outcome string) func(context.Context, *Client, uuid.UUID) error {
+	return func(ctx context.Context, c *Client, id uuid.UUID) error {
+		event := `{"eventId":"ID","type":"request.finished","jobId":"ID","decidedBy":"ID","timestamp":"2026-01-02T03:04:05Z","outcome":"` + outcome + `"}`
+		return errorOf(c.Replay(ctx, ReplayParams{Events: strings.NewReader(strings.ReplaceAll(event, "ID", id.String()))}))
+	}
 }
 
 var reportOperations = []jobOperation{

@@ -253,7 +253,7 @@ func (ss Suppressions) addAll(
 		if err != nil {
 			return 0, 0, err
 		}
-		if e.Address == "" && s.AddressHash != formatAddressHash(secret, e.Hash) {
+		if e.Address == "" && s.AddressHash != secret.Format(e.Hash) {
 			return 0, 0, invalid("AddressHash", "must come from this schema's suppression list")
 		}
 		if first && !e.AllTenants {
@@ -324,12 +324,6 @@ func (c *Client) international(channel, recipient string) string {
 	return c.suppressionAddress(Channel(channel), recipient)
 }
 
-// formatAddressHash includes a fingerprint of the secret, because a hash from another schema would silently match nothing.
-// The letters keep spreadsheets from reading it as a number.
-func formatAddressHash(secret *store.Secret, hash int64) string {
-	return fmt.Sprintf("k%08xh%016x", uint32(secret.Hash("")), uint64(hash))
-}
-
 // parseAddressHash does not validate text; the caller formats the result and compares.
 func parseAddressHash(text string) int64 {
 	_, digits, _ := strings.Cut(text, "h")
@@ -340,7 +334,7 @@ func parseAddressHash(text string) int64 {
 func listedSuppression(secret *store.Secret, e *store.Suppression) Suppression {
 	s := suppressionFromRow(e)
 	if s.Address == "" {
-		s.AddressHash = formatAddressHash(secret, e.Hash)
+		s.AddressHash = secret.Format(e.Hash)
 	}
 	return s
 }

@@ -30,6 +30,8 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"set_category": {text: "Category set"}, "delete_category": {text: "Category deleted"}, "retract": {"Notices retracted", "notice"},
 	"set_policy": {text: "Policy set"}, "delete_policy": {text: "Policy deleted"},
 	"set_limits": {text: "Limits changed"}, "pause_tenant": {text: "Tenant paused"}, "resume_tenant": {text: "Tenant resumed"},
+	"replay": {text: "History replayed after a restore"},
+
 	"purge_tenant": {text: "Tenant purge started"}, "finish_purge": {text: "Tenant purge finished"},
 	"add_suppressions": {"Suppressions added", "suppression"}, "remove_suppressions": {"Suppressions removed", "suppression"},
 	"redrive_event": {text: "Event redriven"}, "redrive_events": {"Events redriven in bulk", "event"},

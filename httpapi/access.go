@@ -51,6 +51,7 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
 	c.client, c.actor, c.allTenants, c.actsForTenants = a.cfg.Client, id.Actor, id.AllTenants, id.allows(ScopeTenants)
+	c.changesUsers = id.allows(ScopeUsers)
 	c.listsUsers = id.allows(ScopeRead) && id.allows(ScopeUsers)
 	if !id.AllTenants {
 		c.client, c.tenant = c.client.ForTenant(id.Tenant), id.Tenant

@@ -113,6 +113,11 @@ func (a *apiHandler) document(e endpoint) *huma.Operation {
 }
 
 func (a *apiHandler) documentBody(t *bodyType) *huma.RequestBody {
+	if t.anyText {
+		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{
+			"text/plain": {Schema: &huma.Schema{Type: huma.TypeString}, Example: t.example},
+		}}
+	}
 	if t.isCSV() {
 		return &huma.RequestBody{Required: true, Content: csvContent()}
 	}
@@ -322,6 +327,13 @@ func (a *apiHandler) documentWebhooks() {
 	add(notifyq.TopicRequestFinished, "An idempotency key has an outcome", a.schemaOf(api.RequestWebhook{}))
 	add(notifyq.TopicSuppressionAdded, "An address was suppressed automatically, or unsubscribed", suppression)
 	add(notifyq.TopicSuppressionRemoved, "An opt-out ended", suppression)
+	for topic, summary := range map[string]string{
+		notifyq.TopicSuppressionChanged: "An opt-out or a manual suppression was added or removed", notifyq.TopicTenantPurged: "A purge started",
+		notifyq.TopicPreferenceChanged: "A stored user's preference changed", notifyq.TopicRecipientErased: "An address or a user was erased",
+	} {
+		add(topic, summary, a.schemaOf(api.RestoreWebhook{}))
+		webhooks[topic].Post.Description = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
+	}
 	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", a.schemaOf(api.TestWebhook{}))
 	webhooks[notifyq.TopicWebhookTest].Post.Description = "Sent only to the tenant's endpoint that is being tested."
 	a.huma.OpenAPI().Webhooks = webhooks

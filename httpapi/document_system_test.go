@@ -20,6 +20,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
+	"github.com/notifyq/notifyq/users"
 )
 
 // inbox keeps the bodies that are published to the operator or to tenants, by topic.
@@ -58,7 +59,7 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	ctx, hooks := t.Context(), webhooktest.Config()
 	hooks.Sender = tenant
 	quiet := slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true, Logger: quiet})
+	client, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema, TenantWebhooks: hooks, ReportEvents: true, RestoreEvents: true, Logger: quiet})
 	require.NoError(t, err)
 	endpoints := client.ForTenant("acme").WebhookEndpoints()
 	_, _, err = endpoints.Create(ctx, "crm", notifyq.WebhookSettings{URL: "https://example.test"}, notifyq.Operation{})
@@ -97,6 +98,19 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	require.NoError(t, err)
 	send("invalid")
 	send("down")
+
+	people, err := users.New(s.db.Pool, client, users.Config{})
+	require.NoError(t, err)
+	require.NoError(t, people.SetCategory(ctx, "news", users.Category{Via: []users.Via{{Channel: notifyq.ChannelEmail}}}))
+	for _, name := range []string{"acme", "gone"} {
+		require.NoError(t, people.ForTenant(name).Put(ctx, users.User{ID: "ann"}))
+	}
+	_, err = people.ForTenant("acme").SetPreferences(ctx, "ann", users.Preference{Category: "news", Channel: notifyq.ChannelEmail})
+	require.NoError(t, err)
+	_, err = people.ForTenant("acme").Erase(ctx, "ann", notifyq.Operation{})
+	require.NoError(t, err)
+	_, err = client.PurgeTenant(ctx, "gone", notifyq.Operation{})
+	require.NoError(t, err)
 }
 
 func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
@@ -109,6 +123,9 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	operator, tenant := &inbox{bodies: map[string][]string{}}, &inbox{bodies: map[string][]string{}}
 	s.causeEveryEvent(t, operator, tenant)
 	shared := slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return topic == notifyq.TopicWebhookTest })
+	private := []string{notifyq.TopicSuppressionChanged, notifyq.TopicPreferenceChanged, notifyq.TopicRecipientErased, notifyq.TopicTenantPurged}
+	topics = slices.DeleteFunc(topics, func(topic string) bool { return slices.Contains(private, topic) })
+	defer func() { require.ElementsMatch(t, topics, slices.Collect(maps.Keys(tenant.await(t, topics...)))) }()
 	for _, received := range []map[string][]string{operator.await(t, shared...), tenant.await(t, topics...)} {
 		for topic, bodies := range received {
 			schema := document.Components.Schemas.SchemaFromRef(document.Webhooks[topic].Post.RequestBody.Content["application/json"].Schema.Ref)

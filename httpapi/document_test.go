@@ -103,7 +103,7 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"GET /readyz", "GET /metrics", "POST /webhooks/mock", "POST /contents",
 		"GET /notifications/{id}/explain", "POST /notifications/search", "GET /channels", "GET /workers", "GET /holds",
 		"GET /usage", "GET /deliverability", "GET /failures", "POST /redrives", "GET /redrives", "GET /redrives/{id}",
-		"GET /tenants", "GET /audit-log",
+		"GET /tenants", "GET /audit-log", "POST /replay",
 		"GET /suppressions", "POST /suppressions", "POST /suppressions/search", "POST /suppressions/remove", "DELETE /suppressions/{id}",
 		"POST /suppressions/import", "GET /suppressions/export",
 		"GET /tenants/{tenant}/limits", "PUT /tenants/{tenant}/limits", "PATCH /tenants/{tenant}/limits", "DELETE /tenants/{tenant}/limits",

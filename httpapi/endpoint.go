@@ -71,6 +71,8 @@ type call struct {
 	actsForTenants bool
 	// listsUsers means that the caller has ScopeRead and ScopeUsers.
 	listsUsers bool
+	// changesUsers means that the caller has ScopeUsers.
+	changesUsers bool
 	// tenant is the one that the caller is restricted to.
 	tenant string
 	// checkItems means that the body is a well-formed batch, but not strict JSON.

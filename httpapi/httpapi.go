@@ -122,7 +122,7 @@ func (a *apiHandler) endpoints() []endpoint {
 		cancelByKeyEndpoint(), listGroupsEndpoint(), groupProgressEndpoint(), pauseGroupEndpoint(), resumeGroupEndpoint(), cancelGroupEndpoint(),
 		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
 		a.setBudgetEndpoint(), a.deleteBudgetEndpoint(),
-		tenantsEndpoint(), auditEndpoint(),
+		tenantsEndpoint(), auditEndpoint(), a.replayHistoryEndpoint(),
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
 		a.statusEndpoint(), a.usageEndpoint(), a.deliverabilityEndpoint(), a.historyEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),

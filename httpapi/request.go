@@ -33,6 +33,8 @@ type bodyType struct {
 	maxBytes int64
 	optional bool
 	batch    bool // items succeed or fail individually
+	// anyText lets a csvFile have any format and media type.
+	anyText bool
 }
 
 // readBody reads a JSON body, which may be empty if t allows it. A nil t means that no body is accepted.
@@ -45,6 +47,8 @@ func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, q *requestQuo
 	switch {
 	case err != nil:
 		return nil, err
+	case t.anyText:
+		return body, nil
 	case t.isCSV():
 		return body, checkCSVType(r)
 	case len(body) == 0 && t.optional && !typed(r):

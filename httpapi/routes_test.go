@@ -142,6 +142,7 @@ POST   /webhook-endpoints/{name}/test          -       401    401     403      4
 POST   /webhook-endpoints/{name}/replay        -       401    401     403      403  404     404  404   404   404
 GET    /events/parked                          -       401    401     403      403* 403     403* 403*  403*  200
 POST   /events/retry                           -       401    401     403      403  403*    403* 403*  403*  200
+POST   /replay?vendorLog=true                  -       401    401     403      403  403*    403* 403*  403*  200
 POST   /events/{id}/retry                      -       401    401     403      403  403*    403* 403*  403*  404
 GET    /notifications/{id}/history             own     401    401     403      200  403     200  200   200   200
 GET    /notifications/{id}/history             theirs  401    401     403      404  403     404  404   404   200
@@ -221,13 +222,14 @@ func (c *cell) ask(t *testing.T, s *server) testResponse {
 	text := map[string]string{
 		"/notifications":               one,
 		"/contents":                    `{"content":"shared"}`,
+		"/replay?vendorLog=true":       nobodysID,
 		"/suppressions":                `{"channel":"EMAIL","address":"gone"}`,
 		"/suppressions/search":         `{}`,
 		"/suppressions/remove":         `{"address":"gone"}`,
 		"/policies/{category}":         `{}`,
 		"/policies/{category}/dry-run": `{}`,
 		"/limits/defaults":             `{}`,
-		"/channels/{channel}/budget": `{"daily":100000}`,
+		"/channels/{channel}/budget":   `{"daily":100000}`,
 		"/tenants/{tenant}/limits":     `{}`,
 		"/notifications/batch":         `{"notifications":[` + one + `]}`,
 		"/notifications/retry":         `{"status":"FAILED","recipient":"{recipient}"}`,

@@ -9,6 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 const (
@@ -73,6 +74,12 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 			return err
 		}
 		if err := c.core.Store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {
+			return err
+		}
+		err := c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+			return []journal.Event{c.restoreEvent(k, journal.RecipientErased, id, ref)}
+		})
+		if err != nil {
 			return err
 		}
 		return c.exec(ctx, q, startErasureSQL, c.tenant, ref, newSecret())

@@ -367,6 +367,9 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 		if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
 			return err
 		}
+		if err := c.writePreferenceEvents(ctx, q, id, ref, wanted); err != nil {
+			return err
+		}
 		if err := c.storePreferences(ctx, q, ref, source, wanted); err != nil {
 			return err
 		}

@@ -409,7 +409,7 @@ func describeSent(s *jobState) Cause {
 	at := formatTime(s.Job.FinishedAt)
 	c := Cause{Text: "The provider accepted the notification at " + at}
 	if s.Job.Reason == reasonReported {
-		c.Text = "An attempt had an unknown outcome, and a delivery report confirmed at " + at + " that the notification was sent"
+		c.Text = "A delivery report, or a replay after a restore, confirmed that the notification was sent by " + at
 	}
 	c.Text += badEndings[CauseCode(s.Job.DeliveryState)] + "."
 	if s.Job.DeliveryState == "" {

@@ -23,13 +23,15 @@ const (
 )
 
 // countUsageSQL counts the jobs in the CTE gone for their tenants and, while any budget exists, for their channels.
-const countUsageSQL = `
+func countUsageSQL(day string) string {
+	return `
     insert into @tenant_usage_log (tenant, channel, day, sent, copies)
-    select u.tenant, u.channel, ` + todaySQL + `, u.sent, u.copies
-      from (select tenant, channel, count(*) as sent, 0::bigint as copies from gone where tenant <> '' group by tenant, channel
+    select u.tenant, u.channel, u.day, u.sent, u.copies
+      from (select tenant, channel, ` + day + ` as day, count(*) as sent, 0::bigint as copies from gone where tenant <> '' group by 1, 2, 3
             union all
-            select chr(10), channel, 0, count(*) from gone where ` + budgetsSQL + ` is not null group by channel) u
+            select chr(10), channel, ` + day + `, 0, count(*) from gone where ` + budgetsSQL + ` is not null group by 2, 3) u
 `
+}
 
 // Tenants' usage lacks the jobs without a tenant, and the workers' statistics lack the last seconds, so the larger one counts.
 var startBudgetsSQL = register(`

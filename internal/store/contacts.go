@@ -35,7 +35,9 @@ func (s *Store) UsersOfAddresses(ctx context.Context, q Querier, addresses []str
 	return all, err
 }
 
-var eraseContactsSQL = register(`delete from @user_contacts c where c.canonical = any($1::text[]) and coalesce(c.tenant = $2::text, true)`)
+var eraseContactsSQL = register(`
+delete from @user_contacts c
+ where c.canonical = any($1::text[]) and coalesce(c.tenant = $2::text, true) and coalesce(c.registered_at < $3::timestamptz, true)`)
 
 // EraseContacts removes canonical addresses from the users that have or had them. Those users keep their opt-outs,
 // and so do the addresses.
@@ -48,7 +50,7 @@ func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string
 		err = s.hashOptOuts(ctx, q, derived)
 	}
 	if err == nil {
-		_, err = q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant)
+		_, err = q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant, optionalTime(ReplayedAt(ctx)))
 	}
 	return err
 }

@@ -39,6 +39,7 @@ type DigestItem struct {
 	Priority, MaxAttempts                    int16
 	Park, Templated                          bool
 	ScheduledAt, ExpiresAt                   time.Time
+	WindowEnd, LockedAt                      time.Time
 }
 
 // The worker claims nothing while it waits for a lock, and a frozen worker must not hold one for long.
@@ -229,13 +230,13 @@ var splitBucketsSQL = register(`
 select b.item
   from unnest({arrays}) as b({columns})
  cross join lateral (
-     select from (select * from @notifications n where n.user_id = b.user_id and n.tenant = b.tenant and n.id > b.item offset 0) n
+     select from (select * from @notifications n where n.user_id = b.user_id and n.tenant = b.tenant offset 0) n
       where n.digest_size > 0 and n.moved_at is not null and n.channel = b.channel and coalesce(n.category, '') = b.category
-        and coalesce(n.digest_key, '') = b.digest_key
+        and coalesce(n.digest_key, '') = b.digest_key and n.created_at > (select i.created_at from @notifications i where i.id = b.item)
       limit 1) moved`, digestBucketColumns.parts(1)...)
 
-// SplitBuckets returns the Item of each user's bucket that missed a digest because of a change of address. That digest is
-// newer than the item, and has moved.
+// SplitBuckets returns the Item of each user's bucket that missed a digest because of a change of address. That digest was
+// built after the item was created, and has moved.
 func (s *Store) SplitBuckets(ctx context.Context, tx Querier, buckets []DigestBucket) (items []uuid.UUID, err error) {
 	err = query(ctx, tx, s.sql(splitBucketsSQL), digestBucketColumns.args(buckets), collectIDs(&items))
 	return items, err
@@ -247,14 +248,16 @@ with mine as materialized (
     select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
 )
 select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time_zone, ''), coalesce(n.trace_context, ''),
-       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true, n.scheduled_at, ` + expirySQL + `
+       n.priority, n.max_attempts, n.on_ambiguous & {park} > 0, n.templated is true, n.scheduled_at, ` + expirySQL + `,
+       greatest(n.scheduled_at, n.created_at)` + digestWindowSQL + `, statement_timestamp()
   from mine join @notifications n on n.id = any(array[mine.id])`)
 
 // LockDigestItems locks the items that have not been cancelled meanwhile, and returns them in ID order.
 func (s *Store) LockDigestItems(ctx context.Context, tx Querier, ids []uuid.UUID) ([]DigestItem, error) {
 	return collect(ctx, tx, s.sql(lockDigestItemsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (i DigestItem, err error) {
 		err = row.Scan((*[16]byte)(&i.ID), &i.Payload, &i.Recipient, &i.Group, &i.TimeZone, &i.TraceContext,
-			&i.Priority, &i.MaxAttempts, &i.Park, &i.Templated, timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt})
+			&i.Priority, &i.MaxAttempts, &i.Park, &i.Templated, timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt},
+			timeScanner{&i.WindowEnd}, timeScanner{&i.LockedAt})
 		return i, err
 	})
 }
@@ -276,6 +279,13 @@ var endDigestItemsSQL = register(`
 with {end}
 update @notifications n set digest_id = i.digest, on_ambiguous = n.on_ambiguous & ({guarded} - 1)
   from unnest($1::uuid[], $2::uuid[]) as i(id, digest) where n.id = any(array[i.id])`, "{end}", itemEnding(ReasonDigested))
+
+// EndDigestItems ends items, which tx must have locked, as parts of a stored digest.
+func (s *Store) EndDigestItems(ctx context.Context, tx Querier, digest uuid.UUID, items []DigestItem) error {
+	ids := column(items, func(i *DigestItem) pgtype.UUID { return pgUUID(i.ID) })
+	_, err := tx.Exec(ctx, s.sql(endDigestItemsSQL), ids, uuids(slices.Repeat([]uuid.UUID{digest}, len(items))))
+	return err
+}
 
 var dropDigestItemsSQL = register(`
 with {end}
@@ -335,6 +345,28 @@ func (s *Store) InsertDigests(ctx context.Context, tx Querier, digests []*NewDig
 		return err
 	}
 	return s.placeDigests(ctx, tx, slices.DeleteFunc(digests, func(d *NewDigest) bool { return d.ID == uuid.Nil }))
+}
+
+// FirstIDAt returns the part of an ID that holds its creation time.
+func FirstIDAt(t time.Time) uuid.UUID { return firstIDAt(t) }
+
+// Each tail is a whole ID here. A digest is due when it is created, which is in the past for a replayed one.
+var insertWithIDsSQL = registerInsert(gatedJobColumns, "false", "null", "{id}", "i.tail::uuid", "{created_at}", "i.due_at")
+
+// insertWithIDs is Insert for digests. Its results have only IDs.
+func (s *Store) insertWithIDs(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
+	const tails = 4
+	args := insertArgs(jobs, resultIndexes, Handoff{})
+	args[tails] = column(jobs, func(j *NewJob) pgtype.Text { return text(j.ID.String()) })
+	var stored pgtype.FlatArray[pgtype.UUID]
+	err := tx.QueryRow(ctx, s.sql(insertWithIDsSQL), args...).Scan(nil, &stored, nil, nil, nil)
+	out := make([]Inserted, len(jobs))
+	for i := range jobs {
+		if slices.Contains(stored, pgUUID(jobs[i].ID)) {
+			out[resultIndexes[i]].ID = jobs[i].ID
+		}
+	}
+	return out, err
 }
 
 // withLiveGroups locks the digests' groups in order, and returns a copy of digests without those of cancelled groups.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -119,6 +120,8 @@ type Erasure struct {
 	ByAddress bool
 	// ByUser means that Of.Key is a user. It requires Tenant.
 	ByUser bool
+	// Before, if set, keeps the jobs that were created from then on.
+	Before time.Time
 
 	masks map[string]func(key string) string // by recipient or user
 	keys  map[string][]string                // the recipients of the jobs that were erased, by key
@@ -159,7 +162,10 @@ func (e *Erasure) text(s *Store, sql, after string) string {
 	} else if e.ByUser {
 		w = jobsFor("$1", "$2")
 	}
-	const filters = ` and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)`
+	filters := ` and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)`
+	if !e.Before.IsZero() {
+		filters += ` and (x.id < '` + firstIDAt(e.Before).String() + `') is true`
+	}
 	return s.expand(sql, "{jobs}", w.table+" x where "+w.newer("x", after)+filters, "{order}", w.order("x"))
 }
 

@@ -47,6 +47,8 @@ type NewJob struct {
 	NeedsLimitsChecked bool
 	// OverCap means that the job must not be inserted; see MarkOverCap.
 	OverCap bool
+	// ID is set only for digests, and then for the whole batch.
+	ID uuid.UUID
 }
 
 // Fault is a validation failure that depends on the database's clock.
@@ -96,7 +98,7 @@ with clock as materialized (
     select prefix from ` + idPrefixSQL + `
 ), fresh as (
     insert into @notifications as n (id, scheduled_at, created_at, legacy, {columns})
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, {values}
+    select {id}, i.due_at, {created_at}, null::boolean, {values}
       from clock c
      cross join (
          select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
@@ -142,7 +144,7 @@ var (
 	insertGatedCommittedSQL = registerInsert(gatedJobColumns, "false", insertCommits)
 )
 
-func registerInsert(c columns[NewJob], handedOff, committing string) statement {
+func registerInsert(c columns[NewJob], handedOff, committing string, parts ...string) statement {
 	options, subqueue, window := "", "''", ""
 	if len(c) > len(newJobColumns) { // with options
 		options = ", n.group_name, n.digest_window_us, n.user_id, n.templated"
@@ -155,7 +157,8 @@ func registerInsert(c columns[NewJob], handedOff, committing string) statement {
 	}
 	others := c[len(uniformJobColumns):]
 	values := uniformJobValues + ", " + others.list(func(i int) string { return others[i].name })
-	return register(insertTemplate, append(c.parts(9), "{values}", values, "{rules}", rules, "{options}", options, "{window}", window, "{subqueue}", subqueue,
+	return register(insertTemplate, append(slices.Concat(parts, c.parts(9)), "{id}", "(c.prefix || i.tail)::uuid", "{created_at}", "statement_timestamp()",
+		"{values}", values, "{rules}", rules, "{options}", options, "{window}", window, "{subqueue}", subqueue,
 		"{fault}", faultOf, "{checked}", "$8::boolean", "{handed_off}", handedOff, "{committing}", committing)...)
 }
 
@@ -166,6 +169,9 @@ const dueNow = `(f.channel = any(array(select channel from open_channels)) and f
 func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	if err := s.Detect(ctx, q); err != nil {
 		return nil, err
+	}
+	if jobs[0].ID != uuid.Nil {
+		return s.insertWithIDs(ctx, q, jobs, resultIndexes)
 	}
 	if s.InsertChecksLimits(jobs) {
 		return s.insertOne(ctx, q, jobs, resultIndexes[0])

@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // A user's opt-out is stored once, in user_preferences. This file derives the suppression entries that it stands for, and stores
@@ -158,6 +160,14 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 	var events []Suppression
 	for _, e := range found {
 		err := Query(ctx, q, s.sql(removeOptOutSQL), []any{e.Tenant, pgUUID(e.Owner), e.Category, e.chosenChannel}, discardRows)
+		if err == nil {
+			err = s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
+				return []journal.Event{{
+					Type: journal.PreferenceChanged, Tenant: e.Tenant, ProfileHash: k.Pseudonym(NameProfile, e.Owner.String()),
+					Category: e.Category, Channel: e.chosenChannel, Removed: true,
+				}}
+			})
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -165,7 +175,7 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 		if err != nil {
 			return 0, err
 		}
-		if !e.device && !slices.ContainsFunc(others, func(o Suppression) bool { return o.SameScope(&e) }) {
+		if !e.device && !r.Silent && !slices.ContainsFunc(others, func(o Suppression) bool { return o.SameScope(&e) }) {
 			e.Provider, e.CreatedAt, e.Automatic, e.Event = "", r.time(), true, r.Event
 			events = append(events, e)
 		}

@@ -63,7 +63,7 @@ func (p *planTables) digestPlans() map[string]planned {
 			sql: p.store.sql(moveItemsSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}, []string{"new"}, []string{"new"}),
 			reads: []string{"notifications_user_items", "notification_queue_pkey", "notifications_pkey"}, sorts: 1,
 		},
-		"split": {sql: p.store.sql(splitBucketsSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}), reads: []string{"notifications_user"}},
+		"split": {sql: p.store.sql(splitBucketsSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}), reads: []string{"notifications_user", "notifications_pkey"}},
 		"lock":  {sql: p.store.sql(lockDigestItemsSQL), args: []any{ids}, reads: []string{policyByKey, policyExpiry, "notification_queue_pkey", "notifications_pkey"}},
 		"place": {sql: p.store.sql(placeDigestsSQL), args: []any{ids, slices.Repeat([]time.Time{time.Now()}, len(ids))}, reads: []string{"notification_queue_pkey"}},
 		"drop":  {sql: p.store.sql(dropDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "worker_options_pkey"}},

@@ -24,7 +24,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	deaths := deathColumns.args([]Suppression{{Tenant: tenant, Channel: "PUSH", Address: "a", CreatedAt: lastTime}})
 	plans := map[string]planned{
 		"lock":           {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
-		"erase contacts": {sql: sql(eraseContactsSQL), args: []any{[]string{"a"}, tenant}, reads: []string{"user_contacts_address"}},
+		"erase contacts": {sql: sql(eraseContactsSQL), args: []any{[]string{"a"}, tenant, nil}, reads: []string{"user_contacts_address"}},
 		"address users":  {sql: sql(usersOfAddressesSQL), args: []any{[]string{"a"}, tenant, 1}, reads: []string{"user_contacts_address", "users_ref"}, sorts: 1},
 		"is notice":      {sql: sql(isNoticeSQL), args: []any{tenant, "a"}, reads: []string{"user_notices_key"}},
 		"drop items":     {sql: sql(dropScheduledSQL), args: []any{tenant, "g", ""}, reads: scheduled},

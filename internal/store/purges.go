@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // A purge deletes a tenant's data in small transactions, each of which stores where the next one continues. Meanwhile the tenant
@@ -65,6 +67,13 @@ on conflict (tenant) do update set actor = excluded.actor, started_at = excluded
 
 // StartPurge pauses a tenant, and records and audits its purge. limits is the row that LockTenantLimits has locked.
 func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by By) (Purge, error) {
+	// The event comes first, so that a replay finds the purge newer than its own event.
+	err := s.WriteRestoreEvents(ctx, tx, func(k *Secret) []journal.Event {
+		return []journal.Event{{Type: journal.TenantPurged, Tenant: limits.Tenant, TenantHash: k.Pseudonym("tenant", limits.Tenant)}}
+	})
+	if err != nil {
+		return Purge{}, err
+	}
 	stopped := TenantLimits{Tenant: limits.Tenant, PausedAt: limits.UpdatedAt, Backlog: 1}
 	if _, err := s.SetTenantLimits(ctx, tx, stopped, "purge_tenant", by); err != nil {
 		return Purge{}, err

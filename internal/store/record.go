@@ -109,11 +109,11 @@ type Batch struct {
 // be reused. A row that has moved is retried by ID in a separate statement. generate_subscripts raises the planner's
 // estimate from ten parameters to a thousand, so that it hashes the rows and iterates over the parameters. Inserts are
 // then in ID order and fill their index pages.
-const sentTemplate = `
+var sentTemplate = `
 with {end}, event as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
     select event, id, {sent}, redrive_count, attempt_count from gone where $4
-), used as (` + countUsageSQL + `)
+), used as (` + countUsageSQL(todaySQL) + `)
 select array_agg(id) from gone`
 
 var (

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"time"
 
@@ -118,7 +119,7 @@ with last as materialized (
     update @notification_attempts a set effect = 'sent'
       from last l where a.id = any(array[l.id]) and a.redrive_count = l.redrive_count and a.number = l.number
     returning a.id, l.tenant, l.channel
-), billed as (` + countUsageSQL + `), finished as (` + noteFinishedSQL + `)
+), billed as (` + countUsageSQL(todaySQL) + `), finished as (` + noteFinishedSQL + `)
 select id from gone`)
 
 // Ends the jobs that are in the queue, and changes the outcome of those that have failed. A cancelled job stays cancelled.
@@ -133,13 +134,16 @@ with given as materialized (
            attempt_count = greatest(o.attempt_count, 1)
       from given g where o.id = any(array[g.id]) and o.status + 0 in ({failed}, {dead_lettered})
     returning o.id, o.redrive_count, o.attempt_count
-), settled as materialized (
+), `+settledSQL, append([]string{"{end}", reportedEnding.ctes()}, settlementColumns.parts(1)...)...)
+
+// settledSQL writes the events of the jobs in gone and ended, and returns their IDs.
+const settledSQL = `settled as materialized (
     select id, redrive_count, attempt_count from gone union all select * from ended
 ), event as (
     insert into @outbox_events (id, job_id, status, redrive_count, attempt_count)
-    select @event_id(id, {sent}::smallint, redrive_count), id, {sent}, redrive_count, attempt_count from settled where `+recordsEventsSQL+`
+    select @event_id(id, {sent}::smallint, redrive_count), id, {sent}, redrive_count, attempt_count from settled where ` + recordsEventsSQL + `
 )
-select id from settled`, append([]string{"{end}", reportedEnding.ctes()}, settlementColumns.parts(1)...)...)
+select id from settled`
 
 // Subtracting the status refunds the attempt of a claim. A redriven job may have no attempt left to show, but a SENT job
 // must have one.
@@ -215,11 +219,18 @@ var (
 	stopEventsSQL  = register(`delete from @worker_options w where w.name = 'record_events'`)
 )
 
-// SetRecordEvents stores whether workers write events, which Settle follows in any process.
+// SetRecordEvents stores whether workers write events, which Settle follows in any process. With events, it also creates the
+// secret, so that backups have it before the first event with a hash.
 func (s *Store) SetRecordEvents(ctx context.Context, pool *pgxpool.Pool, on bool) error {
 	change := stopEventsSQL
 	if on {
 		change = startEventsSQL
 	}
-	return pinnedAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(change)) })
+	return pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+		if b.Queue(s.sql(change)); on {
+			var k Secret
+			_, _ = rand.Read(k[:]) // never fails
+			b.Queue(s.sql(createSecretSQL), k[:])
+		}
+	})
 }

@@ -20,6 +20,8 @@ type Guards struct {
 type Store struct {
 	// DetailedEvents adds EventDetails to the bodies of job events that are claimed for the first time. Set it before use.
 	DetailedEvents bool
+	// RestoreEvents turns on WriteRestoreEvents. Set it before use.
+	RestoreEvents bool
 
 	schema   string
 	expander *strings.Replacer

@@ -172,6 +172,9 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 			return 0, err
 		}
 	}
+	if err := s.writeSuppressionChanges(ctx, q, added, false); err != nil {
+		return 0, err
+	}
 	return len(added), s.writeSuppressionEvents(ctx, q, TopicSuppressionAdded, added)
 }
 
@@ -494,6 +497,9 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n
 			e.CreatedAt, e.Automatic, e.Event = r.time(), true, r.Event
 			optOuts = append(optOuts, e)
 		}
+	}
+	if err == nil && !r.Silent {
+		err = s.writeSuppressionChanges(ctx, q, gone, true)
 	}
 	if err != nil || len(optOuts) == 0 || r.Silent {
 		return len(gone), err

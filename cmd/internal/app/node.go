@@ -97,7 +97,7 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	n.client, err = notifyq.NewClient(n.pool, n.withChecks(notifyq.ClientConfig{
 		Reads:  replica,
 		Schema: s.DatabaseSchema, Logger: n.log, MaxAttempts: s.MaxRetries + 1, OnAmbiguous: s.AmbiguousPolicy,
-		Channels: s.Channels, PayloadLimits: s.PayloadLimits(), ReportEvents: s.ReportEvents,
+		Channels: s.Channels, PayloadLimits: s.PayloadLimits(), ReportEvents: s.ReportEvents, RestoreEvents: s.RestoreEvents,
 		TraceContext: traceContext, RecipientKey: recipientKey(s), TenantWebhooks: webhooks,
 	}))
 	if err != nil {

@@ -25,7 +25,7 @@ func commands() []command {
 	return []command{
 		statusCommand(), explainCommand(), showCommand(), listCommand(), failuresCommand(), deliverabilityCommand(), tailCommand(),
 		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(), purgeCommand(), groupCommand(),
-		usersCommand(), tenantsCommand(), auditCommand(),
+		usersCommand(), tenantsCommand(), auditCommand(), replayCommand(),
 		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
 		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), sendersCommand(), suppressionsCommand(),
 		budgetsCommand(), templatesCommand(),

@@ -100,6 +100,7 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			"POST /channels/SMS/pause": `{}`, "POST /channels/SMS/resume": `{}`, "GET /policies/marketing": `{}`,
 			"POST /webhook-endpoints/default/enable": `{}`, "POST /reports/smtp": `{}`, "POST /webhook-endpoints": `{}`,
 			"POST /tenants/acme/purge": `{}`, "GET /tenants/acme/purge": `{"state":"done"}`,
+			"POST /replay":              `{"sent":{"applied":1}}`,
 			"PUT /tenants/acme/senders": `{}`, "PUT /channels/SMS/budget": `{}`, "GET /users": `{"items":[]}`,
 			"PATCH /tenants/acme/limits": `{}`, "POST /suppressions/search": `{"items":[]}`,
 			"POST /notifications": `{}`, "POST /events/retry": `{}`, "GET /notifications/" + jobID + "/history": `{}`,
@@ -119,7 +120,8 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 			require.NoError(t, err)
 			continue
 		}
-		got := api.call(t, Program{Args: args[1:], Stdin: strings.NewReader(""), Environ: []string{"TEMPLATES_DIR=../../../examples/tracker/templates"}})
+		input := map[string]string{"replay": "01890000-0000-7000-8000-000000000001"}[c.name]
+		got := api.call(t, Program{Args: args[1:], Stdin: strings.NewReader(input), Environ: []string{"TEMPLATES_DIR=../../../examples/tracker/templates"}})
 		require.Equal(t, exitDone, got.code, "%s: %s", c.example, got.err)
 	}
 	for _, args := range []string{"", "x", "status -x", "status x", "explain", "explain a b", "-o xml status"} {

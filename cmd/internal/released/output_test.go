@@ -117,6 +117,7 @@ suppressions add | eve@example.com -channel EMAIL -reason r
 suppressions list |
 suppressions remove | eve@example.com -reason r
 suppressions import | - -reason r
+replay | - -vendor-log -yes -reason r
 webhooks create | crm -tenant acme -to https://example.com/a -reason r
 webhooks update | crm -tenant acme -events * -reason r
 webhooks show | crm -tenant acme
@@ -148,6 +149,7 @@ func cliOutput(t *testing.T) surface {
 	require.NoError(t, os.CopyFS(templates, fstest.MapFS{"t/sms.tmpl": {Data: []byte("{{.Data.a}}")}}))
 	ids := strings.NewReplacer("{templates}", templates, "{job}", job.String(), "{event}", event.String(), "{redrive}", redriveID)
 	input := map[string]string{"bounce": "From: a@example.com\n\nText", "suppressions import": "email\neve@example.com\n"}
+	input["replay"] = "01890000-0000-7000-8000-000000000001"
 	found := make(surface)
 	for line := range strings.Lines(strings.TrimSpace(script)) {
 		name, args, _ := strings.Cut(ids.Replace(line), " |")

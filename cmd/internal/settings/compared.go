@@ -47,7 +47,7 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 // report shows if the API lacks it.
 func (s Settings) apiDefaults(role Role) (all []notifyq.Setting) {
 	for _, row := range table(&s) {
-		if !slices.Contains([]string{"AMBIGUOUS_POLICY", "MAX_RETRIES", "RECIPIENT_FORMS", "REPORT_EVENTS"}, row.name) {
+		if !slices.Contains([]string{"AMBIGUOUS_POLICY", "MAX_RETRIES", "RECIPIENT_FORMS", "REPORT_EVENTS", "RESTORE_EVENTS"}, row.name) {
 			continue
 		}
 		if value := row.show(); value != row.fallback {

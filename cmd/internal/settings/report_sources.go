@@ -48,6 +48,8 @@ func reportSourceRows(s *Settings) []setting {
 			func(c *reports.Config) *[]string { return &c.GenericTokens }),
 		row("REPORT_EVENTS", "false", boolean(&s.ReportEvents),
 			"write events for deliveries, bounces, complaints and dropped messages"),
+		row("RESTORE_EVENTS", "false", boolean(&s.RestoreEvents),
+			"write the events from which notifyq replay repeats opt-outs, erasures and purges"),
 	)
 }
 

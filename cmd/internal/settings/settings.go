@@ -87,6 +87,7 @@ type Settings struct {
 	MaxUnansweredCalls      int
 	ReportWait              time.Duration
 	ReportEvents            bool
+	RestoreEvents           bool
 	RequestEvents           bool
 	DisableHighPrioritySlot bool
 

@@ -52,7 +52,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		"JOB_VISIBILITY_TIMEOUT_SECONDS=7", "RECOVERY_INTERVAL_MS=800", "BASE_RETRY_DELAY_MS=9", "MAX_RETRY_DELAY_MS=10", "GIVE_UP_AFTER_HOURS=19",
 		"LOW_PRIORITY_SHARE=0.25", "RATE_LIMIT_MAX=11", "RATE_LIMIT_RESERVE=10", "RATE_LIMIT_WINDOW_SECONDS=12", "PROVIDER=http", "PROVIDER_TIMEOUT_MS=13",
 		"MOCK_FAILURE_RATE=1", "SMTP_URL=smtp://localhost", "SMTP_FROM=a@b.example", "PROVIDER_URL=http://h/p",
-		"MAX_UNANSWERED_CALLS=3", "REPORT_WAIT_MS=0", "REPORT_EVENTS=true", "REQUEST_EVENTS=true", "DISABLE_HIGH_PRIORITY_SLOT=true", "PROVIDER_URL_DEDUPLICATES=true",
+		"MAX_UNANSWERED_CALLS=3", "REPORT_WAIT_MS=0", "REPORT_EVENTS=true", "RESTORE_EVENTS=true", "REQUEST_EVENTS=true", "DISABLE_HIGH_PRIORITY_SLOT=true", "PROVIDER_URL_DEDUPLICATES=true",
 		"SMTP_TOKEN_URL=https://h/token", "SMTP_CLIENT_ID=a-b.c", "SMTP_CLIENT_SECRET=0123456789abcde~", "SMTP_TOKEN_SCOPE=https://h/.default x",
 		"SMTP_REFRESH_TOKEN=1//0123456789abc",
 		"WEBHOOK_URL=http://10.1.2.3/w", "WEBHOOK_SECRET=" + secret + "," + other, "WEBHOOK_POLL_INTERVAL_MS=14",
@@ -72,7 +72,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		WorkerConcurrency: 3, WorkerPayloadMemoryMB: 48, WorkerBatchSize: 4, WorkerPollInterval: 50 * time.Millisecond,
 		WorkerShutdownTimeout: 60 * time.Millisecond, VisibilityTimeout: 7 * time.Second, RecoveryInterval: 800 * time.Millisecond,
 		BaseRetryDelay: 9 * time.Millisecond, MaxRetryDelay: 10 * time.Millisecond, GiveUpAfter: 19 * time.Hour, LowPriorityShare: 0.25,
-		MaxUnansweredCalls: 3, ReportWait: -1, ReportEvents: true, RequestEvents: true, DisableHighPrioritySlot: true, ProviderURLDeduplicates: true,
+		MaxUnansweredCalls: 3, ReportWait: -1, ReportEvents: true, RestoreEvents: true, RequestEvents: true, DisableHighPrioritySlot: true, ProviderURLDeduplicates: true,
 		RateLimitMax: 11, RateLimitReserve: 10, RateLimitWindow: 12 * time.Second, Provider: ProviderHTTP, ProviderTimeout: 13 * time.Millisecond,
 		MockFailureRate: 1, SMTPURL: "smtp://localhost", SMTPFrom: "a@b.example", ProviderURL: "http://h/p",
 		SMTPTokenURL: "https://h/token", SMTPClientID: "a-b.c", SMTPClientSecret: "0123456789abcde~", SMTPTokenScope: "https://h/.default x",
@@ -132,6 +132,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"MAX_RETRY_DELAY_MS":             {"0", "86400001"},
 		"GIVE_UP_AFTER_HOURS":            {"0", "8761"},
 		"REPORT_WAIT_MS":                 {"-1", "3600001", "15s"},
+		"RESTORE_EVENTS":                 {"maybe"},
 		"REPORT_EVENTS":                  {"maybe"},
 		"MAX_UNANSWERED_CALLS":           {"0", "1001"},
 		"DISABLE_HIGH_PRIORITY_SLOT":     {"canary"},
@@ -180,7 +181,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 93)
+	require.Len(t, names, 94)
 }
 
 // A setting that this role ignores may be used later, and is logged at startup.

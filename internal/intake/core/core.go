@@ -9,6 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
 // Client is a *notifyq.Client, which this package cannot import.
@@ -49,6 +50,13 @@ type Parts struct {
 	Collect func(ctx context.Context, warning string)
 	// ServedChannels returns the channels of the registered workers as of a second ago, or none after an error.
 	ServedChannels func(ctx context.Context) []string
+}
+
+// Restorer replays events about stored users. The value in Parts.Directory implements it.
+type Restorer interface {
+	// ReplayPreference reports whether the event was newer than the user's stored choice.
+	ReplayPreference(ctx context.Context, id string, e *journal.Event) (bool, error)
+	ReplayErasure(ctx context.Context, tenant, id string, by store.By) error
 }
 
 // Of returns a client's parts. The root package sets it during initialization.

@@ -208,6 +208,7 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 			if err := setPayload(&job, w.DigestBucket, w.items); err != nil {
 				return err
 			}
+			job.ID = newID(w.items)
 			w.digest = &store.NewDigest{Job: job, Items: ids, Due: w.place(job.Priority), Reserve: w.admission.Reserve, Use: w.admission.Use}
 			digests = append(digests, w.digest)
 		}

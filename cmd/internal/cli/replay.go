@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/journal"
+	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
+)
+
+// replayPart is the number of records in one request.
+const replayPart = 10_000
+
+func replayCommand() command {
+	return command{
+		name: "replay", args: "FILE...", summary: "after a restore, apply what happened since the backup",
+		more: "Run it before workers start. Pass all files of events at once, or - for standard\n" +
+			"input. The command is safe to repeat.",
+		example: "notifyq replay - -vendor-log -yes -reason INC-123 < mail.log",
+		prepare: func(flags *flag.FlagSet) run {
+			vendorLog := flags.Bool("vendor-log", false, "the files are a vendor's log of sent messages")
+			reason := flags.String("reason", "", "`text` for the audit log")
+			yes := flags.Bool("yes", false, "do not ask for confirmation")
+			return func(s *session, ctx context.Context, paths []string) error {
+				var h journal.History
+				for _, path := range paths {
+					if err := s.readHistory(&h, path, *vendorLog); err != nil {
+						return usageError("%s: %v", path, err)
+					}
+				}
+				if h.Sort(); len(h.Events) == 0 {
+					return usageError("found nothing to replay; pass files of events, or -vendor-log and files with delivery keys")
+				}
+				if err := s.approve(ctx, "Replay "+count(len(h.Events), "record")+"? This cannot be undone.", reason, *yes); err != nil {
+					return err
+				}
+				return s.replayHistory(ctx, &h, *vendorLog, *reason)
+			}
+		},
+	}
+}
+
+func (s *session) readHistory(h *journal.History, path string, vendorLog bool) error {
+	from, before := s.Stdin, len(h.Events)
+	if path != "-" {
+		file, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		from = file
+	}
+	text, err := spreadsheet.Decode(from)
+	if err == nil {
+		err = h.Read(text, vendorLog)
+	}
+	if err == nil && len(h.Events) == before {
+		s.warn(path + " has nothing to replay.")
+	}
+	return err
+}
+
+var replayKinds = []string{"sent jobs", "cancelled jobs", "suppressions", "preferences", "erasures", "purges"}
+
+func countsByKind(r *api.ReplayedHistory) []*api.ReplayCounts {
+	return []*api.ReplayCounts{&r.Sent, &r.Cancelled, &r.Suppressions, &r.Preferences, &r.Erasures, &r.Purges}
+}
+
+// replayHistory sends sorted events in parts, so that later changes still win.
+func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorLog bool, reason string) error {
+	s.http.Timeout = transferTimeout
+	query := url.Values{"vendorLog": {strconv.FormatBool(vendorLog)}}
+	if reason != "" {
+		query.Set("reason", reason)
+	}
+	total := api.ReplayedHistory{Ignored: h.Ignored, Unmatched: []string{}, Failed: []string{}}
+	for rest := h.Events; len(rest) > 0; {
+		n := min(len(rest), replayPart)
+		if others := slices.IndexFunc(rest[:n], func(e journal.Event) bool { return !e.AboutJob() }); others > 0 && n < len(rest) {
+			n = others // events about people stay together if they fit
+		}
+		for n < len(rest) && rest[n].AboutJob() && rest[n].Subject() == rest[n-1].Subject() {
+			n++
+		}
+		var body bytes.Buffer
+		for _, e := range rest[:n] {
+			if vendorLog {
+				fmt.Fprintln(&body, e.JobID, e.At.Format(time.RFC3339))
+			} else if err := json.NewEncoder(&body).Encode(e); err != nil {
+				return err
+			}
+		}
+		var part api.ReplayedHistory
+		if _, err := s.exchange(ctx, http.MethodPost, "/replay?"+query.Encode(), "text/plain", &body, &part); err != nil {
+			s.warn("The replay is incomplete. Repeat it before workers start.")
+			return explainMissingRoute(err)
+		}
+		for i, c := range countsByKind(&part) {
+			t := countsByKind(&total)[i]
+			t.Applied, t.Unchanged, t.Unmatched, t.Failed = t.Applied+c.Applied, t.Unchanged+c.Unchanged, t.Unmatched+c.Unmatched, t.Failed+c.Failed
+		}
+		total.Unmatched, total.Failed = append(total.Unmatched, part.Unmatched...), append(total.Failed, part.Failed...)
+		total.Ignored, rest = total.Ignored+part.Ignored, rest[n:]
+	}
+	return s.printReplayed(&total)
+}
+
+func (s *session) printReplayed(r *api.ReplayedHistory) (err error) {
+	var lines []string
+	matched := 0
+	for i, c := range countsByKind(r) {
+		matched += c.Applied + c.Unchanged
+		lines = append(lines, replayKinds[i],
+			fmt.Sprintf("%s applied, %s unchanged, %s unmatched, %s failed", number(c.Applied), number(c.Unchanged), number(c.Unmatched), number(c.Failed)))
+	}
+	if s.json {
+		raw, _ := json.Marshal(r) // numbers and strings always encode
+		err = s.object(raw)
+	} else {
+		s.facts(append(lines, "ignored", count(r.Ignored, "record"))...)
+	}
+	switch {
+	case len(r.Failed) > 0:
+		return &failure{exitRemain, "some events could not be applied; -o json lists them"}
+	case matched == 0:
+		return &failure{exitNotFound, "nothing matches this database"}
+	}
+	return err
+}

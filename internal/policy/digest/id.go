@@ -1,0 +1,131 @@
+package digest
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// A digest's ID derives from its items, so it is the same if the digest is built again after a restore. It also lets a replay find
+// the items from a vendor's log. It is a UUIDv7 with these parts:
+//
+//	milliseconds  when the first window had ended and the last item had joined; unless it is held, the digest is built then
+//	microseconds  the number of items, less one
+//	14 bits       a checksum of all items
+//	48 bits       a hash of the oldest item, which a backup is most likely to have
+
+func newID(items []store.DigestItem) uuid.UUID {
+	ids := make([]uuid.UUID, len(items))
+	var at time.Time
+	closed := slices.MinFunc(items, func(a, b store.DigestItem) int { return a.WindowEnd.Compare(b.WindowEnd) }).WindowEnd
+	for i, item := range items {
+		ids[i] = item.ID
+		for _, t := range []time.Time{closed, item.ScheduledAt, store.TimeOf(item.ID)} {
+			if t.After(at) && !t.After(item.LockedAt) { // SendNow can end the wait early
+				at = t
+			}
+		}
+	}
+	id := store.FirstIDAt(at.Truncate(time.Millisecond).Add(time.Millisecond + time.Duration(len(items)-1)*time.Microsecond))
+	copy(id[8:], tailOf(ids...))
+	return id
+}
+
+func tailOf(items ...uuid.UUID) []byte {
+	items = slices.SortedFunc(slices.Values(items), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
+	all := sha256.New()
+	for _, id := range items {
+		all.Write(id[:])
+	}
+	sum, oldest := all.Sum(nil), sha256.Sum256(items[0][:])
+	return append([]byte{0x80 | sum[0]&0x3f, sum[1]}, oldest[26:]...)
+}
+
+func sizeOf(id uuid.UUID) int { return (int(binary.BigEndian.Uint16(id[6:])&0xfff)*1000+4095)/4096 + 1 }
+
+// Restorer stores the digests that were built after a backup.
+type Restorer struct {
+	waiting map[uuid.UUID]*store.WaitingItem
+	byHash  map[[6]byte]*store.WaitingItem
+	buckets map[store.DigestBucket][]*store.WaitingItem
+}
+
+// NewRestorer takes the result of Store.WaitingItems.
+func NewRestorer(items []store.WaitingItem) *Restorer {
+	r := &Restorer{map[uuid.UUID]*store.WaitingItem{}, map[[6]byte]*store.WaitingItem{}, map[store.DigestBucket][]*store.WaitingItem{}}
+	for i := range items {
+		item := &items[i]
+		r.waiting[item.Item], r.byHash[[6]byte(tailOf(item.Item)[2:])] = item, item
+		r.buckets[bucketOf(item)] = append(r.buckets[bucketOf(item)], item)
+	}
+	return r
+}
+
+func bucketOf(item *store.WaitingItem) store.DigestBucket {
+	b := item.DigestBucket
+	b.Item, b.Recipient = uuid.Nil, item.Address
+	return b
+}
+
+// Take returns the waiting items of a digest, and their bucket. named are the items that events name. Pass older digests first.
+func (r *Restorer) Take(id uuid.UUID, named []uuid.UUID) (b store.DigestBucket, items []uuid.UUID) {
+	if oldest := r.byHash[[6]byte(id[10:])]; oldest != nil && len(named) < sizeOf(id) {
+		named = slices.Concat(named, r.infer(id, oldest))
+	}
+	for _, item := range named {
+		if found := r.waiting[item]; found != nil && (items == nil || found.Tenant == b.Tenant) {
+			b, items = found.DigestBucket, append(items, item)
+			delete(r.waiting, item)
+		}
+	}
+	return b, items
+}
+
+// infer returns the items that a digest must have had. It leaves out an item in doubt, because a duplicate is better than a loss.
+func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
+	var due, unpaused []uuid.UUID
+	at, size := store.TimeOf(id), sizeOf(id)
+	for _, item := range r.buckets[bucketOf(oldest)] {
+		joined := item.ScheduledAt.Before(at) && store.TimeOf(item.Item).Before(at) && (item.ExpiresAt.IsZero() || !item.ExpiresAt.Before(at))
+		if r.waiting[item.Item] == nil || bytes.Compare(item.Item[:], oldest.Item[:]) < 0 || !joined {
+			continue
+		}
+		if due = append(due, item.Item); item.Group == "" || item.Group == oldest.Group { // another group may have been paused
+			unpaused = append(unpaused, item.Item)
+		}
+	}
+	switch {
+	case len(due) >= size && bytes.Equal(tailOf(due[:size]...), id[8:]):
+		return due[:size]
+	case len(unpaused) < size || len(unpaused) == size && bytes.Equal(tailOf(unpaused...), id[8:]):
+		return append(unpaused, oldest.Item)
+	}
+	return []uuid.UUID{oldest.Item}
+}
+
+// Restore ends items as parts of the digest id, and stores that digest unless it exists.
+func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, b store.DigestBucket, ids []uuid.UUID) error {
+	items, err := s.LockDigestItems(ctx, tx, ids)
+	if err != nil || len(items) == 0 {
+		return err
+	}
+	stored, err := s.LockReplayedJobs(ctx, tx, []uuid.UUID{id})
+	if err == nil && len(stored) == 0 {
+		job := newJob(b, items)
+		job.ID, job.SendAt, job.ExpiresAt = id, store.TimeOf(id), time.Time{}
+		if err = setPayload(&job, b, items); err == nil {
+			_, err = s.InsertInSteps(ctx, tx, []store.NewJob{job}, []int{0})
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return s.EndDigestItems(ctx, tx, id, items)
+}

@@ -1,0 +1,284 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq/internal/wire/journal"
+)
+
+// This file writes the events that a restore needs, and has the statements that apply them again.
+
+type replayKey struct{}
+
+// Replaying marks work that repeats an event from the given time. An erasure then keeps newer data. No restore event is written,
+// because its time would outrank the changes that followed the original.
+func Replaying(ctx context.Context, at time.Time) context.Context {
+	return context.WithValue(ctx, replayKey{}, at)
+}
+
+// ReplayedAt returns the time of [Replaying], or zero.
+func ReplayedAt(ctx context.Context) time.Time {
+	at, _ := ctx.Value(replayKey{}).(time.Time)
+	return at
+}
+
+// Format adds a fingerprint of the secret to a hash, because a hash from another schema would silently match nothing.
+// The letters keep spreadsheets from reading it as a number.
+func (k *Secret) Format(hash int64) string {
+	return fmt.Sprintf("k%08xh%016x", uint32(k.Hash("")), uint64(hash))
+}
+
+// Kinds of names that events carry as hashes.
+const (
+	NameAddress = "address"
+	NameUser    = "user"
+	NameProfile = "profile" // a stored user's ref
+)
+
+// Pseudonym returns the keyed hash that stands for a name in events.
+func (k *Secret) Pseudonym(kind, name string) string { return k.Format(k.Hash(kind + "\x00" + name)) }
+
+var (
+	eventTimeSQL = register(`select statement_timestamp()`)
+	// The rows have no tenant or recipient, so that no purge or erasure deletes them.
+	restoreEventsSQL = register(`
+insert into @outbox_events (id, topic, key, body)
+select id::uuid, topic, id, convert_to(body, 'UTF8') from (select unnest($1::text[]) as id, unnest($2::text[]) as topic, unnest($3::text[]) as body) e`)
+)
+
+// WriteRestoreEvents writes events to the outbox if RestoreEvents is set. It gives them their IDs and the database's time.
+func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*Secret) []journal.Event) error {
+	if !s.RestoreEvents || !ReplayedAt(ctx).IsZero() {
+		return nil
+	}
+	secret, err := s.Secret(ctx, q)
+	if err != nil {
+		return err
+	}
+	var now time.Time
+	err = query(ctx, q, s.sql(eventTimeSQL), nil, func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, []any{timeScanner{&now}}, func() error { return nil })
+		return err
+	})
+	var ids, topics, bodies []string
+	for _, e := range build(&secret) {
+		e.ID, e.At = uuid.Must(uuid.NewV7()), now.UTC()
+		body, err := json.Marshal(e)
+		if err != nil {
+			return err
+		}
+		ids, topics, bodies = append(ids, e.ID.String()), append(topics, e.Type), append(bodies, string(body))
+	}
+	if err == nil && ids != nil {
+		_, err = q.Exec(ctx, s.sql(restoreEventsSQL), ids, topics, bodies)
+	}
+	return err
+}
+
+func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries []Suppression, removed bool) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	return s.WriteRestoreEvents(ctx, q, func(k *Secret) (events []journal.Event) {
+		for _, e := range entries {
+			if !e.Undeliverable() {
+				events = append(events, journal.Event{
+					Type: journal.SuppressionChanged, AddressHashes: []string{k.Format(e.Hash)}, Tenant: e.Tenant, AllTenants: e.AllTenants,
+					Channel: e.Channel, Category: e.Category, Reason: e.Reason, Provider: e.Provider, Source: e.Source, JobCategory: e.JobCategory,
+					ExpiresAt: e.ExpiresAt.UTC(), Removed: removed,
+				})
+			}
+		}
+		return events
+	})
+}
+
+// ReplayedJob is the state of a job that a replay names.
+type ReplayedJob struct {
+	ID       uuid.UUID
+	Queued   bool
+	Item     bool // it can be sent only in a digest
+	Billed   bool // it is sent, or a report has proven an attempt
+	Follower bool // it shares the fallback of another device's job
+}
+
+var (
+	lockReplayedSQL = register(`select q.id from @notification_queue q where q.id = any($1::uuid[]) order by q.id for update`)
+	replayedJobsSQL = register(`
+select n.id, o.status is null, n.digest_window_us is not null,
+       o.status is not distinct from {sent} or exists (select from @notification_attempts a where a.id = n.id and ` + provenAttemptSQL + ` offset 0),
+       n.fallback_id is null and n.shared_fallbacks is not null
+  from @notifications n left join lateral (select o.status from @notification_outcomes o where o.id = n.id for update) o on true
+ where n.id = any($1::uuid[])`)
+)
+
+// LockReplayedJobs returns the jobs that exist among ids.
+func (s *Store) LockReplayedJobs(ctx context.Context, tx Querier, ids []uuid.UUID) ([]ReplayedJob, error) {
+	if _, err := tx.Exec(ctx, s.sql(lockReplayedSQL), uuids(ids)); err != nil {
+		return nil, err
+	}
+	return collect(ctx, tx, s.sql(replayedJobsSQL), []any{uuids(ids)}, pgx.RowToStructByPos[ReplayedJob])
+}
+
+var (
+	// A job without a known time counts as sent when it was due. See settleSQL for the status condition.
+	replaySentSQL = register(`
+with given as materialized (
+    select x.id, least(statement_timestamp(), greatest(n.created_at, coalesce(x.at,
+               (select q.next_attempt_at from @notification_queue q where q.id = x.id), n.scheduled_at))) as at
+      from unnest($1::uuid[], $2::timestamptz[]) x (id, at) join @notifications n on n.id = any(array[x.id])
+), {end}, ended as (
+    update @notification_outcomes o
+       set status = {sent}, finished_at = g.at, reason = 'reported', private_reason = null, attempt_count = greatest(o.attempt_count, 1),
+           first_attempt_at = coalesce(o.first_attempt_at, g.at)
+      from given g where o.id = any(array[g.id]) and o.status + 0 <> {sent}
+    returning o.id, o.redrive_count, o.attempt_count
+), `+settledSQL, "{end}", ending{
+		rows: reportedEnding.rows, freeSlot: slotIsBooked,
+		set: outcomeValues{
+			"status": `{sent}`, "reason": `'reported'`, "attempt_count": reportedEnding.set["attempt_count"],
+			"finished_at": `g.at`, "first_attempt_at": `coalesce(q.first_attempt_at, g.at)`,
+		},
+	}.ctes())
+
+	billReplayedSQL = register(`
+with gone as materialized (
+    select n.id, n.tenant, n.channel, (select o.finished_at from @notification_outcomes o where o.id = n.id) as sent_at
+      from @notifications n where n.id = any($1::uuid[])
+), billed as (` + countUsageSQL(`(sent_at at time zone 'UTC')::date`) + `), finished as (` + noteFinishedSQL + `)
+select count(*) from gone`)
+
+	// Does for sent fallbacks what decide_fallbacks did when they started, and returns their unfinished primaries.
+	replayFallbacksSQL = register(`
+with pairs as materialized (
+    select distinct unnest(coalesce(n.shared_primaries, array[n.fallback_for]) || n.id) as id
+      from @notifications n where n.id = any($1::uuid[]) and n.fallback_for is not null
+), started as (
+    update @notifications n set fallback_state = 'started' from pairs p where n.id = any(array[p.id])
+)
+select p.id from pairs p where exists (select from @notification_queue q where q.id = p.id offset 0)`)
+
+	endLostClaimsSQL = register(`
+with {end}
+select count(*) from gone`, "{end}", ending{
+		rows: `where q.id = any($1::uuid[]) and coalesce(q.cancel_reason, '') <> ''`, freeSlot: slotIsBooked,
+		set: outcomeValues{"status": `{cancelled}`, "reason": `q.cancel_reason`, "attempt_count": `q.attempt_count - q.status`},
+	}.ctes())
+)
+
+// ReplaySent makes jobs SENT and counts their usage. They must be locked, and not Billed.
+func (s *Store) ReplaySent(ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	times := column(ids, func(id *uuid.UUID) pgtype.Timestamptz { return optionalTime(at[*id]) })
+	sent, err := collect(ctx, tx, s.sql(replaySentSQL), []any{uuids(ids), times}, pgx.RowTo[uuid.UUID])
+	if err != nil {
+		return err
+	}
+	for _, st := range []statement{billReplayedSQL, fanOutRecordedSQL} {
+		if _, err := tx.Exec(ctx, s.sql(st), uuids(sent)); err != nil {
+			return err
+		}
+	}
+	primaries, err := collect(ctx, tx, s.sql(replayFallbacksSQL), []any{uuids(sent)}, pgx.RowTo[uuid.UUID])
+	if err == nil && len(primaries) > 0 {
+		if _, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(primaries), "fallback_started"); err == nil {
+			err = s.EndLostClaims(ctx, tx, primaries)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return s.SettleFallbacksOf(ctx, tx, append(sent, primaries...)...)
+}
+
+// EndLostClaims completes the cancellation of claimed jobs. After a restore, no worker holds those claims.
+func (s *Store) EndLostClaims(ctx context.Context, tx Querier, ids []uuid.UUID) error {
+	_, err := tx.Exec(ctx, s.sql(endLostClaimsSQL), uuids(ids))
+	return err
+}
+
+// WaitingItem is an item that is in no digest yet.
+type WaitingItem struct {
+	DigestBucket
+	Address, Group         string // Address is the same for the items of one bucket
+	ScheduledAt, ExpiresAt time.Time
+}
+
+var waitingItemsSQL = register(`
+select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
+       {address} || ' ' || `+endpointSQL+`, coalesce(n.group_name, ''), n.scheduled_at, n.expires_at
+  from @notifications n cross join lateral (select n.channel) b
+ where n.digest_window_us is not null and n.digest_id is null
+   and exists (select from @notification_queue q where q.id = n.id and q.cancel_reason is null offset 0)
+ order by n.scheduled_at, n.id`, "{address}", digestAddress("n.recipient"))
+
+// WaitingItems returns all unfinished items, in the order in which digests take them.
+func (s *Store) WaitingItems(ctx context.Context, tx Querier) ([]WaitingItem, error) {
+	if _, err := tx.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
+		return nil, err
+	}
+	return collect(ctx, tx, s.sql(waitingItemsSQL), nil, func(row pgx.CollectableRow) (i WaitingItem, err error) {
+		err = row.Scan(&i.Item, &i.Tenant, &i.User, &i.Channel, &i.RecipientKey, &i.Category, &i.Key, &i.Address, &i.Group,
+			timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt})
+		return i, err
+	})
+}
+
+// Name is an address, a user's ID or a stored user's ref, with the time since which a tenant's data has had it.
+type Name struct {
+	Kind, Text, Tenant string
+	User               string // the ID, if the name is from a stored user's row
+	Since              time.Time
+}
+
+// No index has the hashes, so this reads whole tables. chr(10) stands for all tenants.
+var namesSQL = register(`
+with pairs (address, user_id, tenant, since) as (
+    select n.recipient collate "C", n.user_id collate "C", n.tenant, greatest(n.created_at, n.moved_at) from @notifications n
+    union all select k.canonical, null, k.tenant, k.registered_at from @user_contacts k
+    union all select s.address, null, s.tenant, s.created_at from @suppressions s
+    union all select r.address, null, r.tenant, r.received_at from @delivery_reports r
+    union all select e.recipient_key, e.user_id, e.tenant, e.created_at from @outbox_events e
+    union all select e.recipient_key, e.user_id, (select w.tenant from @tenant_endpoints w where w.id = e.endpoint_id), e.created_at
+                from @webhook_deliveries e
+)
+select x.kind, x.name, coalesce(p.tenant, chr(10)), '', min(p.since)
+  from pairs p, lateral (values ('` + NameAddress + `', p.address), ('` + NameUser + `', p.user_id)) x (kind, name)
+ where $1::boolean and x.name <> '' group by 1, 2, 3
+union all
+select x.kind, x.name, u.tenant, u.id, null
+  from @users u, lateral (values ('` + NameProfile + `', u.ref::text), ('` + NameUser + `', u.id)) x (kind, name)`)
+
+// EachName visits the names of stored users. With all, it also visits those in jobs and other data.
+func (s *Store) EachName(ctx context.Context, tx Querier, all bool, visit func(Name)) error {
+	if _, err := tx.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
+		return err
+	}
+	return queryDirectly(ctx, tx, s.sql(namesSQL), []any{all}, func(rows pgx.Rows) error {
+		var n Name
+		_, err := pgx.ForEachRow(rows, []any{&n.Kind, &n.Text, &n.Tenant, &n.User, timeScanner{&n.Since}}, func() error {
+			visit(n)
+			return nil
+		})
+		return err
+	})
+}
+
+var notePurgeSQL = register(`
+insert into @tenant_purges (tenant, actor, started_at, finished_at) values ($1, $2, $3, $3)
+on conflict (tenant) do update set started_at = excluded.started_at, finished_at = excluded.finished_at`)
+
+// NotePurge records the purge of a tenant that has no data, so that a later replay spares a new tenant of that name.
+func (s *Store) NotePurge(ctx context.Context, tx Querier, tenant, actor string, at time.Time) error {
+	_, err := tx.Exec(ctx, s.sql(notePurgeSQL), tenant, actor, optionalTime(at))
+	return err
+}

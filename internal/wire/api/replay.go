@@ -1,0 +1,22 @@
+package api
+
+// ReplayCounts counts one kind of change in a replay.
+type ReplayCounts struct {
+	Applied   int `json:"applied"`
+	Unchanged int `json:"unchanged" doc:"It was already so, or a later change outranks it"`
+	Unmatched int `json:"unmatched" doc:"The database does not have the job, user or tenant"`
+	Failed    int `json:"failed" doc:"It could not be applied, and the warning says why"`
+}
+
+// ReplayedHistory is the result of a replay after a restore.
+type ReplayedHistory struct {
+	Sent         ReplayCounts `json:"sent"`
+	Cancelled    ReplayCounts `json:"cancelled"`
+	Suppressions ReplayCounts `json:"suppressions"`
+	Preferences  ReplayCounts `json:"preferences"`
+	Erasures     ReplayCounts `json:"erasures"`
+	Purges       ReplayCounts `json:"purges"`
+	Ignored      int          `json:"ignored" doc:"Records with nothing to apply"`
+	Unmatched    []string     `json:"unmatched" doc:"The IDs of up to 1,000 unmatched jobs or events of each kind"`
+	Failed       []string     `json:"failed" doc:"The IDs of up to 1,000 failed events of each kind"`
+}

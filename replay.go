@@ -1,0 +1,527 @@
+package notifyq
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
+)
+
+// Topics of the events that ClientConfig.RestoreEvents turns on. They name people only by keyed hashes, and are never sent to
+// tenants' endpoints.
+const (
+	TopicSuppressionChanged = "suppression.changed"
+	TopicPreferenceChanged  = "preference.changed"
+	TopicRecipientErased    = "recipient.erased"
+	TopicTenantPurged       = "tenant.purged"
+)
+
+// ReplayParams holds the inputs of [Client.Replay]. At least one is required. Each is up to 256 MiB of UTF-8 text.
+type ReplayParams struct {
+	// Events has the bodies of notifyq's events: as JSON values, inside other JSON, or one on each line of a CSV file.
+	Events io.Reader
+	// VendorLog is text, CSV or JSON. Every Delivery.Key in it counts as sent, unless its record has a status such as "rejected".
+	VendorLog io.Reader
+	Operation Operation
+}
+
+// ReplayCounts counts one kind of change in a [Replayed].
+type ReplayCounts struct {
+	Applied   int
+	Unchanged int // it was already so, or a later change outranks it
+	Unmatched int // the database does not have the job, user or tenant
+	Failed    int // it could not be applied, and a warning says why; see [Client.WithWarnings]
+}
+
+// Replayed is the result of [Client.Replay].
+type Replayed struct {
+	Sent, Cancelled                             ReplayCounts // jobs; a digest counts once
+	Suppressions, Preferences, Erasures, Purges ReplayCounts // events
+	// Ignored counts the records with nothing to apply, such as headers, failures and the application's own events.
+	Ignored int
+	// Unmatched and Failed have the IDs of up to 1,000 such jobs or events of each kind.
+	Unmatched, Failed []uuid.UUID
+}
+
+// Replay applies what happened after a backup to the restored database. Call it before workers start.
+//
+// Jobs that were sent become SENT with [ReasonReported], whatever their status, and count as usage on the day they were sent.
+// Cancellations, opt-outs, preferences, erasures and purges are applied again; see ClientConfig.RestoreEvents. Stored users are
+// changed only if the client was passed to package users.
+//
+// Records may be repeated, unordered or older than the backup. Pass all events in one call, so that an opt-in can outrank an older
+// opt-out. Invalid input changes nothing. The work takes many transactions, and the call is safe to repeat. A tenant-scoped
+// client gets [ErrInvalid].
+func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
+	if err := cmp.Or(c.checkWhole("a replay covers all tenants"), checkOperation(p.Operation)); err != nil {
+		return Replayed{}, err
+	}
+	h, err := c.readHistory(&p)
+	if err != nil {
+		return Replayed{}, err
+	}
+	r := &replay{Replayed: Replayed{Ignored: h.Ignored}, c: c, op: p.Operation, events: h.Events, warnings: map[string]bool{}}
+	r.users, _ = c.directory.Load().(core.Restorer)
+	// The audit entry comes first, so that an interrupted replay has one too.
+	err = c.inTx(ctx, func(q store.Querier) (err error) {
+		if r.secret, err = c.store.Secret(ctx, q); err != nil {
+			return err
+		}
+		return c.store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
+	})
+	quiet, _ := c.WithWarnings(ctx) // an erasure's warnings name users
+	// Erasures and purges come last, because they delete what the others need or add.
+	for _, step := range []func(context.Context) error{r.jobs, r.preferences, r.suppressions, r.erasures, r.purges} {
+		if err == nil {
+			err = step(quiet)
+		}
+	}
+	for _, warning := range slices.Sorted(maps.Keys(r.warnings)) {
+		c.reportWarnings(ctx, "replay", warning)
+	}
+	if err == nil {
+		c.log.Info("history.replayed", "actor", r.op.Actor)
+	}
+	return r.Replayed, databaseError("replay", err)
+}
+
+func (c *Client) readHistory(p *ReplayParams) (h journal.History, err error) {
+	for i, input := range []io.Reader{p.Events, p.VendorLog} {
+		if input == nil {
+			continue
+		}
+		field, before := [...]string{"Events", "VendorLog"}[i], len(h.Events)
+		if err := h.Read(input, i == 1); err != nil {
+			return h, invalid(field, err.Error())
+		} else if len(h.Events) == before {
+			return h, invalid(field, "must have "+[...]string{"an event that can be replayed", "the delivery key of a sent message"}[i])
+		}
+	}
+	if h.Sort(); len(h.Events) == 0 {
+		return h, invalid("Events", "must be set if VendorLog is not")
+	}
+	for i := range h.Events {
+		e := &h.Events[i]
+		err := cmp.Or(checkText("Tenant", e.Tenant, MaxTenantBytes), checkOptionalName("Channel", e.Channel), checkOptionalName("Category", e.Category),
+			checkText("Reason", e.Reason, 255), checkText("Source", e.Source, 255), checkText("JobCategory", e.JobCategory, 4096),
+			checkText("Provider", e.Provider, 64), checkText("Address", e.Address, maxReportAddressBytes))
+		if isSuppression(e) {
+			err = cmp.Or(err, SuppressionReason(e.Reason).check())
+		}
+		if broken, ok := errors.AsType[*InvalidError](err); ok {
+			return h, invalid("Events", "must be valid: in event "+e.ID.String()+", "+broken.Field+" "+broken.Rule)
+		}
+	}
+	return h, nil
+}
+
+func isSuppression(e *journal.Event) bool { return strings.HasPrefix(e.Type, "suppression.") }
+
+// replay is one call of Replay.
+type replay struct {
+	Replayed
+	c        *Client
+	op       Operation
+	events   []journal.Event
+	secret   store.Secret
+	users    core.Restorer // nil without package users
+	warnings map[string]bool
+	// hasPreferences means that events name the users who opted in. Otherwise, the users of the address are assumed to have.
+	hasPreferences bool
+}
+
+const replayBatch, maxReplayedIDs = 500, 1000
+
+// replayFailure is the warning for an event that cannot be applied. It does not stop the others.
+type replayFailure string
+
+func (f replayFailure) Error() string { return string(f) }
+
+const (
+	errOtherKey  replayFailure = "Some events were hashed with a key that this database lacks. They are from another installation, or the backup is older than the key. Repeat those changes by hand."
+	errNoUsers   replayFailure = "Some events are about stored users. Repeat the replay with USERS=true, or with a client that was passed to package users."
+	errNewerJobs replayFailure = "A purged tenant has jobs that are newer than its purge, so it was not purged again. Purge it, or cancel its older jobs."
+)
+
+// note counts one result. It returns err if the replay must stop.
+func (r *replay) note(counts *ReplayCounts, id uuid.UUID, changed bool, err error) error {
+	_, failed := errors.AsType[replayFailure](err)
+	switch {
+	case errors.Is(err, ErrNotFound):
+		if counts.Unmatched++; counts.Unmatched <= maxReplayedIDs {
+			r.Unmatched = append(r.Unmatched, id)
+		}
+	case failed || errors.Is(err, ErrInvalid) || errors.Is(err, ErrKeysNotGranted):
+		if counts.Failed++; counts.Failed <= maxReplayedIDs {
+			r.Failed, r.warnings[err.Error()] = append(r.Failed, id), true
+		}
+	case err != nil:
+		return err
+	case changed:
+		counts.Applied++
+	default:
+		counts.Unchanged++
+	}
+	return nil
+}
+
+func (r *replay) ofType(topics ...string) (events []*journal.Event) {
+	for i := range r.events {
+		if slices.Contains(topics, r.events[i].Type) {
+			events = append(events, &r.events[i])
+		}
+	}
+	return events
+}
+
+// each applies events, oldest first.
+func (r *replay) each(ctx context.Context, counts *ReplayCounts, events []*journal.Event, apply func(context.Context, *journal.Event) (bool, error)) error {
+	for _, e := range events {
+		changed, err := false, error(errOtherKey)
+		if !slices.ContainsFunc(e.Hashes(), func(h string) bool { return h != r.secret.Format(parseAddressHash(h)) }) {
+			changed, err = apply(store.Replaying(ctx, e.At), e)
+		}
+		if err := r.note(counts, e.ID, changed, err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *replay) jobs(ctx context.Context) error {
+	sent, requests := map[uuid.UUID]time.Time{}, map[uuid.UUID]*journal.Event{}
+	for _, e := range r.ofType(journal.Sent, journal.RequestFinished) {
+		if id := e.Subject(); e.Type == journal.Sent || e.Outcome == store.RequestSent {
+			if sent[id].IsZero() || !e.At.IsZero() && e.At.Before(sent[id]) {
+				sent[id] = e.At
+			}
+			if e.At.IsZero() {
+				r.warnings["Some records have no ISO 8601 or Unix time. Their jobs count as sent on the day they were due."] = true
+			}
+		} else if e.Outcome != store.RequestCancelled {
+			r.Ignored++
+		}
+		if last := requests[e.JobID]; e.Type == journal.RequestFinished && (last == nil || e.Sequence >= last.Sequence) {
+			requests[e.JobID] = e
+		}
+	}
+	reasons, items := map[uuid.UUID]string{}, map[uuid.UUID][]uuid.UUID{}
+	for _, e := range requests {
+		if _, wasSent := sent[e.DecidedBy]; wasSent {
+			items[e.DecidedBy] = append(items[e.DecidedBy], e.JobID)
+		} else if e.Outcome == store.RequestCancelled {
+			reason := cmp.Or(e.Reason, ReasonCancelRequested)
+			reasons[e.JobID], reasons[e.DecidedBy] = reason, reason
+		}
+	}
+	if err := r.cancel(ctx, reasons); err != nil || len(sent) == 0 { // first, so that no cancelled item is taken for part of a digest
+		return err
+	}
+	return r.send(ctx, sent, items)
+}
+
+func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
+	ids := slices.SortedFunc(maps.Keys(jobs), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
+	return slices.Collect(slices.Chunk(ids, replayBatch))
+}
+
+// changeJobs runs change in a transaction, and counts its results. change sets an entry for each job that exists.
+func (r *replay) changeJobs(ctx context.Context, counts *ReplayCounts, ids []uuid.UUID, change func(q store.Querier, changed map[uuid.UUID]bool) error) error {
+	changed := map[uuid.UUID]bool{}
+	if err := r.c.inTx(ctx, func(q store.Querier) error { clear(changed); return change(q, changed) }); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		var missing error
+		if _, found := changed[id]; !found {
+			missing = ErrNotFound
+		}
+		_ = r.note(counts, id, changed[id], missing) // neither stops the replay
+	}
+	return nil
+}
+
+func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error {
+	for _, ids := range replayBatches(reasons) {
+		err := r.changeJobs(ctx, &r.Cancelled, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
+			jobs, err := r.c.store.LockReplayedJobs(ctx, q, ids)
+			if err != nil {
+				return err
+			}
+			byReason := map[string][]uuid.UUID{}
+			for _, j := range jobs {
+				// Workers decide again about an unreachable device, because its cancellation would stop the shared fallback.
+				automatic := slices.Contains([]string{ReasonSuppressed, store.ReasonUnreachable, ReasonFallbackStarted}, reasons[j.ID])
+				if changed[j.ID] = j.Queued && (!j.Follower || !automatic); changed[j.ID] {
+					byReason[reasons[j.ID]] = append(byReason[reasons[j.ID]], j.ID)
+				}
+			}
+			for reason, ids := range byReason {
+				if _, err := r.c.store.Withdraw(ctx, q, ids, reason); err != nil {
+					return err
+				}
+			}
+			return r.c.store.EndLostClaims(ctx, q, ids)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *replay) send(ctx context.Context, sent map[uuid.UUID]time.Time, named map[uuid.UUID][]uuid.UUID) error {
+	var waiting []store.WaitingItem
+	s := r.c.store
+	if err := r.c.inTx(ctx, func(q store.Querier) (err error) { waiting, err = s.WaitingItems(ctx, q); return err }); err != nil {
+		return err
+	}
+	digests := digest.NewRestorer(waiting)
+	for _, ids := range replayBatches(sent) {
+		buckets, items := map[uuid.UUID]store.DigestBucket{}, map[uuid.UUID][]uuid.UUID{}
+		for _, id := range ids {
+			if b, found := digests.Take(id, named[id]); found != nil && !slices.Contains(found, id) {
+				buckets[id], items[id] = b, found
+			}
+		}
+		err := r.changeJobs(ctx, &r.Sent, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
+			for id, b := range buckets {
+				if err := digest.Restore(ctx, s, q, id, b, items[id]); err != nil {
+					return err
+				}
+			}
+			jobs, err := s.LockReplayedJobs(ctx, q, ids)
+			if err != nil {
+				return err
+			}
+			var unsent []uuid.UUID
+			for _, j := range slices.DeleteFunc(jobs, func(j store.ReplayedJob) bool { return j.Item }) { // an item's ID is no delivery key
+				if changed[j.ID] = !j.Billed || items[j.ID] != nil; !j.Billed {
+					unsent = append(unsent, j.ID)
+				}
+			}
+			return s.ReplaySent(ctx, q, unsent, sent)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hashedNames has the names behind the hashes in events.
+type hashedNames map[string][]store.Name
+
+func (r *replay) findNames(ctx context.Context, events []*journal.Event, all bool) (hashedNames, error) {
+	names := hashedNames{}
+	for _, e := range events {
+		for _, hash := range e.Hashes() {
+			names[hash] = nil
+		}
+	}
+	if len(names) == 0 {
+		return names, nil
+	}
+	return names, r.c.inTx(ctx, func(q store.Querier) error {
+		return r.c.store.EachName(ctx, q, all, func(n store.Name) {
+			text := n.Text
+			if n.Kind == store.NameAddress {
+				text = address.Canonical("", text)
+			}
+			hash := r.secret.Pseudonym(n.Kind, text)
+			if found, wanted := names[hash]; wanted {
+				names[hash] = append(found, n)
+			}
+		})
+	})
+}
+
+// user returns the ID of the stored user with a hash, or "".
+func (names hashedNames) user(tenant, hash string) string {
+	for _, n := range names[hash] {
+		if n.Tenant == tenant && n.User != "" {
+			return n.User
+		}
+	}
+	return ""
+}
+
+// erased returns the first of an erasure's names that is in data from before it, or "". Newer data is from a person who has returned.
+func (names hashedNames) erased(e *journal.Event, hashes ...string) string {
+	for _, hash := range hashes {
+		for _, n := range names[hash] {
+			if (e.AllTenants || n.Tenant == e.Tenant) && n.User == "" && n.Since.Before(e.At) {
+				return n.Text
+			}
+		}
+	}
+	return ""
+}
+
+func (r *replay) preferences(ctx context.Context) error {
+	events := r.ofType(journal.PreferenceChanged)
+	names, err := r.findNames(ctx, events, false)
+	if err != nil {
+		return err
+	}
+	latest, erased := map[[3]string]*journal.Event{}, map[string]bool{}
+	for _, e := range events {
+		latest[[3]string{e.ProfileHash, e.Category, e.Channel}] = e
+	}
+	for _, e := range r.ofType(journal.RecipientErased) {
+		erased[e.ProfileHash] = true
+	}
+	return r.each(ctx, &r.Preferences, events, func(ctx context.Context, e *journal.Event) (bool, error) {
+		same := names.user(e.Tenant, e.ProfileHash)
+		switch id := cmp.Or(same, names.user(e.Tenant, e.UserHash)); { // the application may have stored a lost user again
+		case latest[[3]string{e.ProfileHash, e.Category, e.Channel}] != e, same == "" && erased[e.ProfileHash]:
+			return false, nil
+		case id == "":
+			return false, ErrNotFound
+		case r.users == nil:
+			return false, errNoUsers
+		default:
+			return r.users.ReplayPreference(ctx, id, e)
+		}
+	})
+}
+
+// entryOf returns the suppression that an event is about. Its Hash is zero if the event has only its ID.
+func (r *replay) entryOf(e *journal.Event) store.Suppression {
+	s := store.Suppression{
+		ID: e.SuppressionID, Tenant: e.Tenant, AllTenants: e.AllTenants, Channel: e.Channel, Category: e.Category, Reason: e.Reason,
+		Provider: e.Provider, Source: e.Source, JobID: e.JobID, JobCategory: e.JobCategory, CreatedAt: e.At, ExpiresAt: e.ExpiresAt,
+	}
+	switch {
+	case e.Type == journal.SuppressionChanged:
+		s.Hash = parseAddressHash(e.AddressHashes[0])
+	case e.Address == "":
+		return s
+	default:
+		s.Address = r.c.suppressionAddress(Channel(e.Channel), e.Address)
+		s.Hash = r.secret.Hash(s.Address)
+		// Only the ID tells all tenants from the default tenant. An entry with a job has that job's tenant.
+		s.AllTenants = e.Tenant == "" && s.NewID() != e.SuppressionID
+		if s.NewID() != e.SuppressionID && (e.JobID != uuid.Nil || e.Provider == "") {
+			s.AllTenants = false
+		}
+		if e.Reason == store.SuppressUnsubscribe && e.Provider == "" && e.JobID == uuid.Nil && !s.AllTenants {
+			s.Provider = store.FromPreference
+		}
+	}
+	s.ID = s.NewID()
+	return s
+}
+
+func (r *replay) suppressions(ctx context.Context) error {
+	events := r.ofType(journal.SuppressionChanged, journal.SuppressionAdded, journal.SuppressionRemoved)
+	r.hasPreferences = len(r.ofType(journal.PreferenceChanged)) > 0
+	removals, details := map[uuid.UUID]int{}, map[uuid.UUID]store.Suppression{}
+	for _, e := range events {
+		if s := r.entryOf(e); e.Removed {
+			removals[s.ID]++
+		} else if e.Type == journal.SuppressionChanged {
+			details[s.ID] = s
+		}
+	}
+	return r.each(ctx, &r.Suppressions, events, func(ctx context.Context, e *journal.Event) (bool, error) {
+		s, apply, n := r.entryOf(e), r.suppress, 0
+		if d := details[s.ID]; e.Type == journal.SuppressionAdded { // it has the address, but lacks these
+			s.Hash, s.Source, s.JobCategory = cmp.Or(s.Hash, d.Hash), d.Source, d.JobCategory
+		}
+		if e.Removed {
+			removals[s.ID]--
+			apply = r.unsuppress
+		} else if removals[s.ID] > 0 { // an opt-in follows
+			return false, nil
+		}
+		err := r.c.inTx(ctx, func(q store.Querier) (err error) { n, err = apply(ctx, q, s); return err })
+		return n > 0, err
+	})
+}
+
+func (r *replay) suppress(ctx context.Context, q store.Querier, s store.Suppression) (int, error) {
+	switch stored, err := r.c.store.Suppression(ctx, q, s.ID); {
+	case err == nil: // a repeat must not reset the source, or bring back an erased address
+		s.Hash, s.Address, s.JobID, s.Provider, s.Source = stored.Hash, stored.Address, stored.JobID, stored.Provider, stored.Source
+	case !errors.Is(err, pgx.ErrNoRows):
+		return 0, err
+	case s.Hash == 0:
+		return 0, replayFailure("Some opt-outs have neither an address nor a hash, because restore events were off. Import a newer export of the suppression list.")
+	}
+	fresh, err := r.c.store.WithoutUserOptOuts(ctx, q, []store.Suppression{s})
+	if err != nil {
+		return 0, err
+	}
+	return r.c.store.AddSuppressions(ctx, q, fresh)
+}
+
+func (r *replay) unsuppress(ctx context.Context, q store.Querier, s store.Suppression) (int, error) {
+	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: s.ID}, At: s.CreatedAt, Silent: true}
+	n, err := r.c.store.RemoveSuppressions(ctx, q, removal)
+	if err != nil || s.Provider != store.FromPreference || s.Address == "" || r.hasPreferences {
+		return n, err
+	}
+	chosen, err := r.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{s.Address}, Until: s.CreatedAt})
+	for _, o := range chosen {
+		if removal.ID = o.ID; err == nil && o.SameScope(&s) {
+			_, err = r.c.store.RemoveUserOptOuts(ctx, q, removal)
+			n++
+		}
+	}
+	return n, err
+}
+
+func (r *replay) erasures(ctx context.Context) error {
+	events := r.ofType(journal.RecipientErased)
+	names, err := r.findNames(ctx, events, true)
+	if err != nil {
+		return err
+	}
+	return r.each(ctx, &r.Erasures, events, func(ctx context.Context, e *journal.Event) (bool, error) {
+		if id := names.user(e.Tenant, e.ProfileHash); id != "" && r.users == nil {
+			return false, errNoUsers
+		} else if id != "" {
+			return true, r.users.ReplayErasure(ctx, e.Tenant, id, store.By(r.op))
+		}
+		p, c := EraseParams{Recipient: names.erased(e, e.AddressHashes...), User: names.erased(e, e.UserHash), Operation: r.op}, r.c
+		if p.Recipient == "" && p.User == "" {
+			return false, nil
+		} else if !e.AllTenants {
+			c = c.ForTenant(e.Tenant)
+		}
+		_, err := c.Erase(ctx, p)
+		return true, err
+	})
+}
+
+func (r *replay) purges(ctx context.Context) error {
+	c := r.c
+	return r.each(ctx, &r.Purges, r.ofType(journal.TenantPurged), func(ctx context.Context, e *journal.Event) (bool, error) {
+		if last, err := c.store.Purge(ctx, c.pool, e.Tenant); err != nil || last.Running() || !last.StartedAt.Before(e.At) {
+			return false, err
+		}
+		newer, err := c.store.List(ctx, c.pool, store.Filter{Tenant: &e.Tenant, Created: store.Period{Since: e.At}}, uuid.Max, 1, listScan)
+		if err != nil || len(newer.Jobs) > 0 {
+			return false, cmp.Or[error](err, errNewerJobs)
+		}
+		if _, err = c.PurgeTenant(ctx, e.Tenant, r.op); errors.Is(err, ErrNotFound) {
+			err = cmp.Or(c.inTx(ctx, func(q store.Querier) error { return c.store.NotePurge(ctx, q, e.Tenant, r.op.Actor, e.At) }), err)
+		}
+		return true, err
+	})
+}

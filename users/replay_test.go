@@ -1,0 +1,234 @@
+package users_test
+
+import (
+	"encoding/json"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/users"
+)
+
+type counts = notifyq.ReplayCounts
+
+// newRestorable returns an app of the tenant "shop" that writes all events.
+func newRestorable(t *testing.T) (a *app, root *notifyq.Client) {
+	t.Helper()
+	a = newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
+	core.Of(a.queue).Store.RestoreEvents, a.worker.RequestEvents = true, true
+	require.NoError(t, core.Of(a.queue).Store.SetRecordEvents(t.Context(), a.pool, true))
+	return a.tenant("shop"), a.queue
+}
+
+// backUp returns a function that restores the present rows.
+func (a *app) backUp() (restore func()) {
+	saved := map[string]string{}
+	for _, table := range strings.Fields(`notifications notification_queue notification_outcomes notification_attempts outbox_events finished_jobs
+		suppressions users user_contacts user_preferences user_notices tenant_usage tenant_usage_log tenant_purges tenant_limits`) {
+		var rows string
+		table = a.db.Schema + "." + table
+		require.NoError(a.t, a.pool.QueryRow(a.t.Context(), "select array(select x from "+table+" x)::text").Scan(&rows))
+		saved[table] = rows
+	}
+	return func() {
+		for table, rows := range saved {
+			_, err := a.pool.Exec(a.t.Context(), "delete from "+table+"; insert into "+table+" select * from unnest($q$"+rows+"$q$::"+table+"[])")
+			require.NoError(a.t, err)
+		}
+	}
+}
+
+// received returns the bodies of new events as a receiver might have them: twice, and in the wrong order.
+func (a *app) received() string {
+	by := store.Claimant{Token: uuid.New(), Worker: "relay", Lease: time.Hour}
+	events, err := core.Of(a.queue).Store.ClaimEvents(a.t.Context(), a.pool, by, store.Mark{}, 1000, 1<<20)
+	require.NoError(a.t, err)
+	var text strings.Builder
+	for _, e := range slices.Backward(append(events, events...)) {
+		text.WriteString(string(e.Body) + "\n")
+	}
+	return text.String()
+}
+
+// replayTwice returns the first result, and requires that the second call changes nothing.
+func replayTwice(t *testing.T, root *notifyq.Client, events string) notifyq.Replayed {
+	t.Helper()
+	first, err := root.Replay(t.Context(), notifyq.ReplayParams{Events: strings.NewReader(events), Operation: op})
+	require.NoError(t, err)
+	r, err := root.Replay(t.Context(), notifyq.ReplayParams{Events: strings.NewReader(events), Operation: op})
+	require.NoError(t, err)
+	require.Zero(t, r.Sent.Applied+r.Cancelled.Applied+r.Suppressions.Applied+r.Preferences.Applied+r.Erasures.Applied+r.Purges.Applied, "%+v", r)
+	return first
+}
+
+func (a *app) queueMail(name, text string, n notifyq.Notification) notifyq.Job {
+	a.t.Helper()
+	n.IdempotencyKey, n.Recipient, n.Channel, n.Payload = uuid.NewString(), name+"@x.test", email, json.RawMessage(`{"text":"`+text+`"}`)
+	s, err := a.queue.Schedule(a.t.Context(), n)
+	require.NoError(a.t, err)
+	return a.job(s.Job.ID)
+}
+
+func TestReplayBillsJobsOnTheDayTheyWereSent(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	fallback := &notifyq.Fallback{Channel: sms, Recipient: "+15550100100", Payload: json.RawMessage(`{"text":"fallback"}`)}
+	expired := a.queueMail("ann", "", notifyq.Notification{ExpiresAt: time.Now().Add(time.Hour), Fallback: fallback})
+	replaced := a.queueMail("bob", "", notifyq.Notification{Fallback: fallback})
+	unsent := a.queueMail("cy", "unsent", notifyq.Notification{})
+	require.NoError(t, notifyqtest.Advance(t.Context(), a.pool, a.db.Schema, 72*time.Hour))
+	recorded, err := root.RecordReports(t.Context(), []notifyq.Report{{Provider: "p", Kind: notifyq.ReportDelivered, JobID: unsent.ID}})
+	require.NoError(t, err)
+	require.Zero(t, recorded.Settled)
+
+	day, unknown := time.Now().UTC().AddDate(0, 0, -2).Format(time.DateOnly), uuid.Must(uuid.NewV7())
+	log := "header\n" + day + " 12:00:00," + expired.ID.String() + "\n" + day + " 12:00:00," + replaced.FallbackID.String() + "\n" + unknown.String()
+	for _, want := range []counts{{Applied: 2, Unmatched: 1}, {Unchanged: 2, Unmatched: 1}} {
+		r, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: strings.NewReader(log), Operation: op})
+		require.NoError(t, err)
+		require.Equal(t, notifyq.Replayed{Sent: want, Ignored: 1, Unmatched: []uuid.UUID{unknown}}, r)
+	}
+	require.Equal(t, 2, a.count("tenant_usage_log where day = '"+day+"'"))
+	require.Equal(t, 2, a.count("operations where what = 'replay' and actor = 'test'"))
+	require.Equal(t, []string{"cy@x.test unsent"}, a.run(0))
+	require.Equal(t, notifyq.ReasonFallbackStarted, a.job(replaced.ID).Reason)
+	require.Zero(t, a.count("notification_queue"))
+
+	_, err = a.queue.Replay(t.Context(), notifyq.ReplayParams{VendorLog: strings.NewReader(log)})
+	require.ErrorIs(t, err, notifyq.ErrInvalid, "a tenant's client")
+	_, err = root.Replay(t.Context(), notifyq.ReplayParams{Events: strings.NewReader(log)})
+	requireInvalid(t, "Events", err)
+}
+
+func TestReplayFindsTheItemsOfADigest(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	item := notifyq.Notification{Digest: &notifyq.Digest{Window: time.Minute}}
+	first, second := a.queueMail("ann", "1", item), a.queueMail("ann", "2", item)
+	a.queueMail("ann", "later", notifyq.Notification{Digest: item.Digest, Delay: 24 * time.Hour})
+	restore := a.backUp()
+	require.Len(t, a.run(time.Hour), 1)
+	restore()
+	require.Len(t, a.run(time.Hour), 1)
+	require.Equal(t, a.provider.Deliveries()[0].Key, a.provider.Deliveries()[1].Key, "a rebuilt digest keeps its key")
+
+	restore()
+	a.queueMail("ann", "after the backup", item)
+	require.Len(t, a.run(time.Hour), 1)
+	key := a.job(first.ID).DigestID
+	for _, p := range []notifyq.ReplayParams{{Events: strings.NewReader(a.received())}, {VendorLog: strings.NewReader(key.String())}} {
+		restore()
+		r, err := root.Replay(t.Context(), p)
+		require.NoError(t, err)
+		require.Equal(t, counts{Applied: 1}, r.Sent)
+		require.Equal(t, key, a.job(second.ID).DigestID)
+		require.Equal(t, 1, a.count("tenant_usage_log"))
+		require.Equal(t, []string{"ann@x.test later"}, a.run(48*time.Hour))
+	}
+}
+
+func TestReplayKeepsTheLatestChoice(t *testing.T) {
+	t.Parallel()
+	for _, restoreEvents := range []bool{true, false} {
+		a, root := newRestorable(t)
+		core.Of(root).Store.RestoreEvents = restoreEvents
+		a.put(person("out", "out@x.test"), person("in", "in@x.test"), person("back", "back@x.test"), person("all", "all@x.test"))
+		a.prefer("in", email, false)
+		restore := a.backUp()
+		a.put(person("new", "new@x.test"))
+		for _, id := range []string{"out", "back", "new"} {
+			a.prefer(id, email, false)
+		}
+		a.prefer("new", push, false)
+		a.prefer("in", email, true)
+		_, err := a.queue.Suppressions().Remove(t.Context(), notifyq.SuppressionFilter{Address: "back@x.test"}, op)
+		require.NoError(t, err)
+		_, err = a.SetPreferences(t.Context(), "all", users.Preference{Category: users.AllCategories, Channel: email})
+		require.NoError(t, err)
+		_, err = root.RecordReports(t.Context(), []notifyq.Report{{Provider: "p", Kind: notifyq.ReportComplained, Channel: email, Address: "spam@x.test"}})
+		require.NoError(t, err)
+		events := a.received()
+		require.Equal(t, restoreEvents, strings.Contains(events, ".changed"))
+
+		restore()
+		replayTwice(t, root, events)
+		a.put(person("new", "new@x.test"))
+		a.notify(news("n", "out", "in", "back", "new", "all"))
+		a.queueMail("spam", "", notifyq.Notification{})
+		require.Equal(t, []string{"back@x.test [n]", "in@x.test [n]"}, a.run(0))
+		if restoreEvents {
+			require.Equal(t, 2, replayTwice(t, root, events).Preferences.Applied, "those of the new user")
+		}
+	}
+}
+
+func TestReplayErasesOnlyOlderData(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	erase := func(id string) {
+		_, err := a.Erase(t.Context(), id, op)
+		require.NoError(t, err)
+	}
+	a.put(person("returned", "returned@x.test"), person("gone-1", "gone-1@x.test"))
+	erase("returned")
+	a.put(person("returned", "returned@x.test"))
+	a.notify(news("n", "returned", "gone-1"))
+	old := a.queueMail("Plain", "old", notifyq.Notification{})
+	restore := a.backUp()
+	a.prefer("gone-1", email, false)
+	erase("gone-1")
+	_, err := root.EraseRecipient(t.Context(), "plain@x.test")
+	require.NoError(t, err)
+	events := a.received()
+	require.NotRegexp(t, "gone-1|returned|x.test", events)
+
+	restore()
+	a.queueMail("plain", "new", notifyq.Notification{})
+	withoutUsers, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	require.Equal(t, 1, replayTwice(t, withoutUsers, events).Erasures.Failed)
+	require.Empty(t, replayTwice(t, root, events).Failed)
+	tables, err := a.db.TablesWith(t.Context(), "gone-1")
+	require.NoError(t, err)
+	require.Empty(t, tables)
+	require.NotZero(t, a.job(old.ID).ErasedAt)
+	a.queueMail("gone-1", "opted out", notifyq.Notification{Category: "news"})
+	require.Equal(t, []string{"plain@x.test new", "returned@x.test [n]"}, a.run(0))
+
+	_, elsewhere := newRestorable(t)
+	require.Equal(t, counts{Failed: 7}, replayTwice(t, elsewhere, events).Erasures, "another key")
+}
+
+func TestReplayPurgesNoTenantThatHasReturned(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	schedule := func(tenant string) {
+		_, err := root.Schedule(t.Context(), notifyq.Notification{
+			Tenant: tenant, IdempotencyKey: uuid.NewString(), Channel: email, Recipient: "ann@x.test", Payload: json.RawMessage(`{}`),
+		})
+		require.NoError(t, err)
+	}
+	schedule("old")
+	schedule("returned")
+	restore := a.backUp()
+	schedule("shop")
+	for _, tenant := range []string{"old", "returned", "shop"} {
+		_, err := root.PurgeTenant(t.Context(), tenant, op)
+		require.NoError(t, err)
+	}
+	events := a.received()
+	restore()
+	schedule("returned")
+	require.Equal(t, counts{Applied: 1, Failed: 1, Unmatched: 1}, replayTwice(t, root, events).Purges)
+	a.put(person("ann"))
+	require.Equal(t, counts{Unchanged: 2, Failed: 1}, replayTwice(t, root, events).Purges)
+}
