@@ -24,6 +24,10 @@ const (
 	RuleSenders
 	RuleOptOuts // of users
 	RuleBudgets
+	// RuleExpiry is reported only by Store.Rules, because workers find it in a job's policy.
+	RuleExpiry
+	// RuleAllowlists only describes workers.
+	RuleAllowlists
 
 	allRules Rules = 1<<iota - 1
 )
@@ -38,7 +42,7 @@ const rulesSQL = `(select nullif(0
     + coalesce((select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1), 0)
     , 0))`
 
-var readRulesSQL = register(`select ` + rulesSQL)
+var readRulesSQL = register(`select coalesce(` + rulesSQL + `, 0) + 128 * ` + anyExpireAfterSQL + `::int`)
 
 // Has reports whether r includes rule.
 func (r Rules) Has(rule Rules) bool { return r&rule != 0 }
