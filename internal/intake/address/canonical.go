@@ -45,7 +45,11 @@ func Canonical(channel, text string) string {
 func SingleMailbox(text string) string {
 	name, addr := Split(text)
 	// Go lowercases U+0130 to i, but IDNA makes it another domain.
-	if valid, err := Email(addr); err != nil || valid != addr || strings.Contains(addr, "\u0130") || name != addr && strings.ContainsAny(name, "@\r\n") {
+	if valid, err := Email(addr); err != nil || valid != addr || strings.Contains(addr, "\u0130") || strings.ContainsAny(name, "\r\n") {
+		return ""
+	}
+	// Only quotes keep a lenient parser from reading "Ann @ Shop" as another address.
+	if strings.Contains(name, "@") && name != addr && (!strings.HasPrefix(text, `"`+name+`"`) || strings.ContainsAny(name, `"<>,;\`)) {
 		return ""
 	}
 	return Canonical(email, addr)

@@ -32,11 +32,14 @@ func TestRecipients(t *testing.T) {
 	})
 	for channel, cases := range map[string]struct{ allowed, refused []string }{
 		"EMAIL": {
-			[]string{"a+b@SHOP.example", `"Lee, Ann" <ann@mail.example>`, "a@xn--bcher-kva.example", "a@BÜCHER.example", "a@mini.example"},
+			[]string{
+				"a+b@SHOP.example", `"Lee, Ann" <ann@mail.example>`, "a@xn--bcher-kva.example", "a@BÜCHER.example", "a@mini.example",
+				`"Ann @ Shop" <a@shop.example>`, `"Ann@Shop.example" <ann@shop.example>`,
+			},
 			[]string{
 				"", "a@eu.shop.example", "a@myshop.example", "a@shop.example.net", "ann+x@mail.example", "a@shop.example <b@x.example>",
 				"b@x.example,a@shop.example", "b @x.example, <a@shop.example>", `"b@x.example"@shop.example`, "b%x.example@shop.example",
-				"a@mİni.example", "+12025550101@x.example", "a@shоp.example",
+				"a@mİni.example", "+12025550101@x.example", `"<b@x.example>" <a@shop.example>`, `"a@shop.example" <b@x.example>`, "a@shоp.example",
 			},
 		},
 		"SMS.codes": {
