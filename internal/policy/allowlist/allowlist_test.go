@@ -81,7 +81,12 @@ func TestPayloads(t *testing.T) {
 	shared := []byte(`{"cc":"b@x.example","subscription":{"ENDPOINT":"https://push.example/b"}}`)
 	assert.Empty(t, c.Refusal("SMS", "+12025550101", shared))
 	assert.Contains(t, c.Refusal("PUSH", "ann", shared), "subscription")
-	assert.NotEmpty(t, c.Refusal("SMS", "+12025550101", []byte(`{"to":"+33123456789"}`)))
+	for to, allowed := range map[string]bool{
+		"+49": true, "+12 °C": true, "+12025550101, +12025550102": true,
+		"+33123456789": false, "0012025550101,0033123456789": false, "+12025550101 +33123456789": false,
+	} {
+		assert.Equal(t, allowed, c.Refusal("SMS", "+12025550101", []byte(`{"to":"`+to+`"}`)) == "", to)
+	}
 }
 
 func TestEveryListThatCoversAChannelApplies(t *testing.T) {

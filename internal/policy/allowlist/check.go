@@ -189,8 +189,21 @@ func (m matcher) allowsText(text string, strict bool) bool {
 	for item := range addresslist.Split(text) {
 		item = strings.TrimSpace(item)
 		isEmail := strings.Contains(item, "@") && !m.on("SMS") && !m.on("PUSH")
-		isNumber := !m.on("EMAIL") && !m.on("PUSH") && (strings.HasPrefix(item, "+") || m.number(item) != "")
-		if (strict || isEmail || isNumber) && !m.allows(item) {
+		if strict || isEmail {
+			if !m.allows(item) {
+				return false
+			}
+		} else if !m.on("EMAIL") && !m.on("PUSH") && !m.allowsNumbers(item) {
+			return false
+		}
+	}
+	return true
+}
+
+// allowsNumbers checks each phone number in a list. Shorter numbers are data, such as the country code in {"cc":"+49"}.
+func (m matcher) allowsNumbers(list string) bool {
+	for item := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' || r == ';' }) {
+		if item = strings.TrimSpace(item); (likeNumber.MatchString(item) || m.number(item) != "") && !m.allows(item) {
 			return false
 		}
 	}

@@ -35,6 +35,7 @@ const (
 var (
 	separators  = strings.NewReplacer("(0)", "", " ", "", "-", "", ".", "", "(", "", ")", "")
 	numberEntry = regexp.MustCompile(`^(!?)(\+[1-9]\d{0,14})(\*?)$`)
+	likeNumber  = regexp.MustCompile(`^\+(\PN*\pN){6}`)
 	e164        = regexp.MustCompile(`^\+[1-9]\d{6,14}$`)
 )
 
