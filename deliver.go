@@ -171,7 +171,7 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 
 // allowlists parses the lists of allowed recipients.
 func (w *Worker) allowlists() (c allowlist.Check, err error) {
-	c = allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox, Convert: w.convertNumber}
+	c = allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox, WithoutTrunk: address.WithoutTrunk, Convert: w.convertNumber}
 	if entries := w.cfg.AllowedRecipients; entries != nil {
 		if c.Lists[""], err = allowlist.Parse(entries, c.Mailbox); err != nil {
 			return c, invalid("AllowedRecipients", err.Error())

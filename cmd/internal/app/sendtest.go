@@ -102,7 +102,7 @@ func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given
 	if err := checks.Validate(notifyq.Notification{Channel: channel, Recipient: recipient, Payload: payload}); err != nil {
 		return d, err
 	}
-	allowed := allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox}
+	allowed := allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox, WithoutTrunk: address.WithoutTrunk}
 	for name, entries := range s.AllowedRecipients {
 		if allowed.Lists[name], err = allowlist.Parse(entries, allowed.Mailbox); err != nil {
 			return d, err

@@ -74,6 +74,19 @@ func Formats(number string) []string {
 	return slices.DeleteFunc(formats, func(format string) bool { return len(format) < minDigits })
 }
 
+// WithoutTrunk removes a trunk prefix that follows the country code, as in +4402079460123. The number must have the form of E.164.
+func WithoutTrunk(number string) string {
+	country := countryCode(number[1:])
+	national, trunk := number[1+len(country):], trunkPrefix(country)
+	switch {
+	case country == "1":
+		trunk = "1"
+	case trunk == "8" && len(national) <= 10: // the digit belongs to the area code
+		return number
+	}
+	return "+" + country + strings.TrimPrefix(national, trunk)
+}
+
 // IsNational reports whether text is a phone number without a country code.
 func IsNational(text string) bool {
 	number := Number(text)

@@ -16,7 +16,7 @@ import (
 
 func check(tb testing.TB, lists map[string]string) allowlist.Check {
 	tb.Helper()
-	c := allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox}
+	c := allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox, WithoutTrunk: address.WithoutTrunk}
 	for channel, text := range lists {
 		list, err := allowlist.Parse(strings.Split(text, ","), c.Mailbox)
 		require.NoError(tb, err)
@@ -54,6 +54,17 @@ func TestRecipients(t *testing.T) {
 		for _, r := range slices.Concat(cases.allowed, cases.refused) {
 			assert.Equal(t, slices.Contains(cases.allowed, r), c.Refusal(channel, r, nil) == "", "%s %s", channel, r)
 		}
+	}
+}
+
+func TestATrunkPrefixDoesNotAvoidAnExclusion(t *testing.T) {
+	t.Parallel()
+	c := check(t, map[string]string{"SMS": "+49,!+49900,+1,!+1876,+7,!+77,+39,!+3989"})
+	for number, allowed := range map[string]bool{
+		"+49090012345": false, "0049 0900 12345": false, "+118765550101": false, "+787015550101": false,
+		"+49030123456": true, "+78725550101": true, "+39089123456": true,
+	} {
+		assert.Equal(t, allowed, c.Refusal("SMS", number, nil) == "", number)
 	}
 }
 

@@ -29,6 +29,8 @@ func Variable(channel string) string {
 type Check struct {
 	Lists   map[string]List // by channel; the general list has the key ""
 	Mailbox Mailbox
+	// WithoutTrunk returns the number that a vendor dials for one such as +4402079460123.
+	WithoutTrunk func(number string) string
 	// Convert, if set, applies the application's conversion to a national phone number. It returns other text unchanged.
 	Convert func(channel, recipient string) string
 }
@@ -122,6 +124,9 @@ func (m matcher) allows(text string) bool {
 		return m.list.allows(mailbox, true)
 	}
 	number := m.number(text)
+	if number != "" && (m.list.hasPrefix(excluded, number) || m.list.hasPrefix(excluded, m.WithoutTrunk(number))) {
+		return false
+	}
 	return number != "" && m.list.allows(number, false) || !strings.HasPrefix(text, "+") && m.list.allows(text, false)
 }
 

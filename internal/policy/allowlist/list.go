@@ -91,21 +91,22 @@ func parseEntry(entry string, mailbox Mailbox) []rule {
 	return []rule{{exact, entry}}
 }
 
-// allows reports whether the list matches a recipient that is in its canonical form.
+// allows reports whether the list matches a recipient that is in its canonical form. It ignores exclusions.
 func (l List) allows(recipient string, isMailbox bool) bool {
 	found := l[rule{exact, recipient}]
 	if local, host, _ := strings.Cut(recipient, "@"); isMailbox {
 		return found || l[rule{domain, host}] && !strings.ContainsAny(local, "%!") // some servers relay these to another domain
 	}
-	if e164.MatchString(recipient) {
-		for i := range len(recipient) {
-			if l[rule{excluded, recipient[:i+1]}] {
-				return false
-			}
-			found = found || l[rule{prefix, recipient[:i+1]}]
+	return found || e164.MatchString(recipient) && l.hasPrefix(prefix, recipient)
+}
+
+func (l List) hasPrefix(kind, number string) bool {
+	for i := range len(number) {
+		if l[rule{kind, number[:i+1]}] {
+			return true
 		}
 	}
-	return found
+	return false
 }
 
 // canonical is the same for lists that differ only in order and spelling.
