@@ -18,7 +18,7 @@ func (s *snapshot) refusalProblems() (all []Problem) {
 		if i < 0 {
 			i, all = len(all), append(all, Problem{
 				Code: ProblemNotAllowed, Level: LevelWarning, Channel: f.Channel, JobID: f.ID,
-				Advice: Advice{"If they should be sent, extend the workers' list and redrive them.", command(f.ID.String(), "explain")},
+				Advice: Advice{Do: "If they should be sent, extend the workers' list and redrive them."},
 			})
 		}
 		p := &all[i]

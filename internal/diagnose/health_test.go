@@ -151,8 +151,7 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) {
 			s.failures = []store.FailureRow{{Channel: "SMS", NotAllowed: true}, {Channel: "SMS", NotAllowed: true, Covered: true}}
 		},
-		LevelWarning, withoutAdvice, "The list of allowed recipients refused 2 SMS jobs in the last hour.",
-		"notifyq explain 00000000-0000-0000-0000-000000000000",
+		LevelWarning, withoutAdvice, "The list of allowed recipients refused 2 SMS jobs in the last hour.", "",
 	},
 	ProblemWebhooksHeld: {
 		func(s *snapshot) {
