@@ -52,7 +52,7 @@ type Health struct {
 
 // Reminder is a task that is not urgent yet.
 type Reminder struct {
-	// Code is "key_expiring" for an API key that expires within 14 days, or "no_retention" for a large history that no worker deletes.
+	// Code is "key_expiring" for an API key that expires soon, or "no_retention" for a large history that no worker deletes.
 	// Later releases may add codes.
 	Code     string
 	Text, Do string // as in Problem

@@ -20,11 +20,13 @@ select (select c.reltuples::bigint from pg_catalog.pg_class c where c.oid = '@no
        (select c.reltuples::bigint from pg_catalog.pg_class c where c.oid = '@operations'::regclass),
        has_table_privilege('@api_keys', 'select')`)
 
-// A replaced key is meant to expire.
+// A replaced key is meant to expire. A rotation keeps the lifetime, so a short-lived key is listed only in its last third or last day.
 var expiringKeysSQL = register(`
 select k.name, k.tenant, k.expires_at from @api_keys k
  where k.replaced_at is null and k.revoked_at is null and ($1::text is null or k.tenant = $1 and k.tenant <> '*')
    and k.expires_at > statement_timestamp() and k.expires_at < statement_timestamp() + $2::bigint * interval '1 microsecond'
+   and 3 * extract(epoch from k.expires_at) - 3 * extract(epoch from statement_timestamp())
+       < greatest(extract(epoch from k.expires_at) - extract(epoch from k.created_at), 3 * 86400)
  order by k.tenant <> '*', k.expires_at, k.name limit $3`)
 
 // Upkeep returns the sizes of the history, and up to limit API keys that expire soon, if the role may read keys.

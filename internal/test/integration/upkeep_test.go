@@ -30,6 +30,11 @@ func TestHealthRemindsOfExpiringKeysAndStaysOK(t *testing.T) {
 	require.Len(t, own, 1)
 	require.NotContains(t, own[0].Text+own[0].Do, "soon")
 	require.Empty(t, b.health(b.client.ForTenant("zeta")).Reminders)
+
+	b.exec(`update @api_keys set expires_at = now() + interval '7 days' where name = 'soon'`)
+	require.Empty(t, b.health(b.client).Reminders, "a weekly key that was just rotated")
+	b.exec(`update @api_keys set created_at = now() - interval '90 days'`)
+	require.Len(t, b.health(b.client).Reminders, 1)
 }
 
 func TestHealthRemindsOfALargeHistoryWithoutRetention(t *testing.T) {
