@@ -188,6 +188,24 @@ func TestAnAppSendsWorkingLinksAndIsMeasured(t *testing.T) {
 	require.Equal(t, 2, testutil.CollectAndCount(collector, "notifyq_provider_call_duration_seconds"), "one for each channel")
 }
 
+func TestAnAppSendsOnlyToAllowedRecipients(t *testing.T) {
+	t.Parallel()
+	app := openApp(t, dbtest.New(t), func(s *users.Setup, _ *users.Declaration) { s.Worker.AllowedRecipients = []string{"@example.com"} })
+	require.NoError(t, app.Users.Put(t.Context(), person("ann", "ann@example.com"), person("ben", "ben@example.com")))
+	_, err := app.Users.Notify(t.Context(), news("a", "ann", "ben"))
+	require.NoError(t, err)
+	require.NoError(t, app.Users.Put(t.Context(), person("ben", "ben@customer.test")))
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- app.Run(ctx) }()
+	defer func() { stop(); <-ended }()
+	require.Eventually(t, func() bool {
+		page, _ := app.Queue.List(ctx, notifyq.ListParams{})
+		return slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User == "ann" && j.Status == notifyq.StatusSent }) &&
+			slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User == "ben" && j.Reason == notifyq.ReasonNotAllowed })
+	}, patience, 10*time.Millisecond)
+}
+
 func TestOpenKeepsTheApplicationsHooks(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
