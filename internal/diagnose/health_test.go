@@ -156,6 +156,7 @@ var problemCases = map[ProblemCode]struct {
 	ProblemWebhooksHeld: {
 		func(s *snapshot) {
 			s.outbox.DeliveryLag, s.processes = time.Hour, []store.Process{process("w1", registration.New(allowlist.Key, "a"))}
+			s.workers[0].KnownRules = store.RuleAllowlists
 		},
 		LevelWarning, operatorOnly,
 		"Deliveries to tenants' webhook endpoints are held back, because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).", "",
@@ -238,6 +239,15 @@ func TestEveryProblemForOperatorsAndTenants(t *testing.T) {
 			require.Equal(t, p.Advice, own[0].Advice)
 			require.NotContains(t, strings.NewReplacer(string(ProblemSecretUnreadable), "", "its secret", "").Replace(fmt.Sprint(own)), "secret")
 		})
+	}
+}
+
+func TestAnEarlierWorkerBesideAListIsReported(t *testing.T) {
+	t.Parallel()
+	for _, key := range []registration.Key{allowlist.Key, {Name: allowlist.Variable("SMS"), Field: allowlist.ChannelField, Channel: "SMS"}} {
+		s := healthyQueue()
+		s.processes = []store.Process{process("w1", registration.New(key, "a"))}
+		require.Contains(t, fmt.Sprint(s.report().Problems), "Lists of allowed recipients are ignored by 1 worker", key.Name)
 	}
 }
 
