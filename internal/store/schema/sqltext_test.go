@@ -72,7 +72,8 @@ var joined = map[string]struct {
 	"migrate/steps.go":                      {1, "schema.Quote"},
 	"migrate/citus.go":                      {1, "schema.Quote"},
 	"migrate/files.go":                      {3, "schema.Quote, and our own migrations"},
-	"migrate/grants.go":                     {4, "schema.Quote, and the driver's for a role, which may have any name"},
+	"migrate/privileges.go":                 {3, "schema.Quote, and a validated schema name"},
+	"migrate/grants.go":                     {5, "schema.Quote, and the driver's for a role, which may have any name"},
 	"cmd/internal/app/migrate.go":           {1, "it is printed"},
 }
 
