@@ -39,6 +39,10 @@ type ListParams struct {
 	// Category selects the jobs of a category, and DeliveryState those whose reports have led to that state.
 	Category      string
 	DeliveryState DeliveryState
+	// NoTenant and NoCategory select the jobs without one. An empty Tenant or Category matches every job.
+	NoTenant, NoCategory bool
+	// Priority selects the jobs of one priority, unless it is zero.
+	Priority Priority
 	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
 	Since, Until time.Time
 	// ScheduledUntil selects jobs whose ScheduledAt is before this time. Retries and other waits do not change that.
@@ -142,15 +146,15 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	if f.Error, err = errorFilter(p.Error, p.ErrorContains); err != nil {
 		return f, err
 	}
-	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), checkOptionalUser(p.User), checkTime("ScheduledUntil", p.ScheduledUntil)); err != nil {
+	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), p.checkSource(c.tenantName()), checkOptionalUser(p.User), checkTime("ScheduledUntil", p.ScheduledUntil)); err != nil {
 		return f, err
 	}
-	f.ScheduledUntil = utc(p.ScheduledUntil)
+	f.ScheduledUntil, f.NoCategory, f.Priority = utc(p.ScheduledUntil), p.NoCategory, int16(p.Priority)
 	f.ProviderID, f.Group, f.Category, f.DeliveryState = p.ProviderID, p.Group, p.Category, string(p.DeliveryState)
 	if f.Tenant, err = c.narrow(p.Tenant); err == nil && p.Group != "" {
 		f.Tenant, err = cmp.Or(f.Tenant, new("")), checkName("Group", p.Group, maxGroupBytes)
 	}
-	if f.User = p.User; f.User != "" {
+	if f.User = p.User; f.User != "" || p.NoTenant {
 		f.Tenant = cmp.Or(f.Tenant, new(""))
 	}
 	if err != nil || p.Recipient == "" {
@@ -159,6 +163,18 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	key := c.recipientKey(p.Channel, p.Recipient)
 	f.RecipientKey = &key // part of the cursor checksum
 	return f, nil
+}
+
+func (p *ListParams) checkSource(clientTenant string) error {
+	switch {
+	case p.NoTenant && p.Tenant+clientTenant != "":
+		return invalid("NoTenant", "must not be combined with a tenant, or used by one")
+	case p.NoCategory && p.Category != "":
+		return invalid("NoCategory", "must not be combined with a category")
+	case p.Priority < 0 || p.Priority > PriorityHigh:
+		return invalid("Priority", "must be low (1), normal (2) or high (3)")
+	}
+	return nil
 }
 
 func (p *ListParams) checkDelivery() error {
@@ -235,6 +251,9 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	}
 	if !f.ScheduledUntil.IsZero() {
 		h.Write(fmt.Appendf(nil, "scheduled %d", f.ScheduledUntil.UnixMicro()))
+	}
+	if f.NoCategory || f.Priority != 0 {
+		h.Write(fmt.Appendf(nil, "source %t %d", f.NoCategory, f.Priority))
 	}
 	return h.Sum(nil)[:8]
 }

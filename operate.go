@@ -255,7 +255,7 @@ func (c *Client) filterTarget(f *ListParams, matched int) diagnose.Target {
 		t.User = store.UserKey{Tenant: f.Tenant, ID: f.User}
 	}
 	switch {
-	case f.Tenant != "" || c.tenant != nil:
+	case f.Tenant != "" || f.NoTenant || c.tenant != nil:
 	case f.User != "":
 		t.NoTenant = "No tenant was given, so only jobs without a tenant were searched for the user. Name the user's tenant."
 	case f.Group != "":

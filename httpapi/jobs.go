@@ -274,6 +274,14 @@ func (a *apiHandler) decodeFilter(d *decoder, p *notifyq.ListParams, name, value
 		p.User = d.filter(field, value)
 	case "category":
 		p.Category = d.filter(field, value)
+	case "noTenant":
+		p.NoTenant = d.boolean(field, value)
+	case "noCategory":
+		p.NoCategory = d.boolean(field, value)
+	case "priority":
+		if name := d.filter(field, value); name != "" {
+			p.Priority = d.priority(field, name)
+		}
 	case "deliveryState":
 		p.DeliveryState = word(d, field, value, deliveryStates...)
 	case "since":

@@ -241,6 +241,9 @@ type bulkCancelBody struct {
 	Since          time.Time `json:"since,omitempty" doc:"Include only jobs created at or after this time"`
 	Until          time.Time `json:"until,omitempty" doc:"Include only jobs created before this time"`
 	ScheduledUntil time.Time `json:"scheduledUntil,omitempty" doc:"Include only jobs whose scheduledAt is before this time"`
+	NoTenant       bool      `json:"noTenant,omitempty" doc:"Include only jobs without a tenant"`
+	NoCategory     bool      `json:"noCategory,omitempty" doc:"Include only jobs without a category"`
+	Priority       string    `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" doc:"Filter by priority"`
 	Error          string    `json:"error,omitempty" minLength:"1" doc:"Filter by error pattern. Accepts a job's lastError or an error from GET /failures"`
 	ErrorContains  string    `json:"errorContains,omitempty" minLength:"1" maxLength:"300" doc:"Filter by part of the error pattern, or by error code, in any case"`
 	Cursor         string    `json:"cursor,omitempty" doc:"The nextCursor of the previous response. The filters must be the same"`

@@ -87,20 +87,28 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 	if a.spender.Jobs > 0 {
 		p.Text += " The largest share went to " + sourceText(a.spender) + "."
 	}
-	if w := a.waiting; w.Jobs > 0 {
+	if w := a.waiting; a.hasExcess() {
 		p.Text += " The largest waiting share is " + sourceText(w) + "."
 		p.Do += " Then cancel the excess, or the next day's budget sends it."
 		words := []string{"notifyq", "cancel", "-channel", w.Channel, "-scheduled-until", now.UTC().Add(time.Second).Format(time.RFC3339)}
 		for _, filter := range [][2]string{{"tenant", w.Tenant}, {"category", w.Category}} {
 			if filter[1] == "" {
-				p.Do += " The command covers every " + filter[0] + "."
+				words = append(words, "-no-"+filter[0])
 			} else {
 				words = append(words, flagWith(filter[0], filter[1])...)
 			}
 		}
-		p.Command = shell.Join(words...)
+		p.Command = shell.Join(append(words, "-priority", [...]string{1: "LOW", "NORMAL", "HIGH"}[w.Priority])...)
 	}
 	return p
+}
+
+// hasExcess reports whether the largest waiting share looks like the cause. Once that is cancelled, the next largest may be a
+// few login codes.
+func (a *budgetAlert) hasExcess() bool {
+	w := a.waiting
+	spent := w.Tenant == a.spender.Tenant && w.Category == a.spender.Category && w.Priority != priorityHigh
+	return w.Jobs > 0 && spent || int64(w.Jobs) > min(a.Budget.Daily/4, 1000)
 }
 
 func sourceText(s store.JobSource) string {

@@ -70,6 +70,7 @@ func (s *Store) SetBudgets(ctx context.Context, tx Querier, budgets map[string]Q
 // JobSource counts the jobs of one origin.
 type JobSource struct {
 	Tenant, Category, Channel string
+	Priority                  int16 // zero for a spender
 	Jobs                      int
 }
 
@@ -81,14 +82,14 @@ select t.tenant, coalesce((
             cross join lateral (select n.category, n.channel from @notifications n where n.id = o.id offset 0) n
             where o.tenant = t.tenant and o.status = {sent} and o.finished_at >= date_trunc('day', statement_timestamp(), 'UTC')
               and ` + coversSQL("$1::text", "n.channel") + `
-            group by n.category order by count(*) desc, n.category limit 1), ''), $1::text, t.jobs
+            group by n.category order by count(*) desc, n.category limit 1), ''), $1::text, 0, t.jobs
   from (select p.tenant, sum(p.jobs)::bigint as jobs from ` + usageTodaySQL + ` u
          cross join lateral (values (u.tenant, u.sent), ('', case u.tenant when chr(10) then u.copies else -u.sent end)) p (tenant, jobs)
          where ` + coversSQL("$1::text", "u.channel") + ` group by p.tenant order by 2 desc, 1 limit 1) t
  where t.jobs > 0`)
 
 var topWaitingSQL = register(`
-select q.tenant, coalesce(n.category, ''), c.channel, count(*)
+select q.tenant, coalesce(n.category, ''), c.channel, p.priority, count(*)
   from unnest($1::text[]) c (channel) cross join generate_series(1, {high}) p (priority)
  cross join lateral (
      select q.id, q.tenant from @notification_queue q
@@ -96,12 +97,14 @@ select q.tenant, coalesce(n.category, ''), c.channel, count(*)
       order by q.next_attempt_at desc limit 10000) q
  cross join lateral (select n.category from @notifications n where n.id = q.id offset 0) n
  where not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null offset 0)
- group by 1, 2, 3 order by 4 desc, 1, 2, 3 limit 1`)
+ group by 1, 2, 3, 4 order by 5 desc, 4, 1, 2, 3 limit 1`)
 
 // BudgetSources returns who has used the most of a budget today, and who has the most due jobs on the held channels. Either can be zero.
 func (s *Store) BudgetSources(ctx context.Context, pool *pgxpool.Pool, channel string, held []string) (spender, waiting JobSource, err error) {
 	into := func(to *JobSource) func(pgx.CollectableRow) error {
-		return func(row pgx.CollectableRow) error { return row.Scan(&to.Tenant, &to.Category, &to.Channel, &to.Jobs) }
+		return func(row pgx.CollectableRow) error {
+			return row.Scan(&to.Tenant, &to.Category, &to.Channel, &to.Priority, &to.Jobs)
+		}
 	}
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(topSpenderSQL), []any{channel}, into(&spender))

@@ -31,6 +31,8 @@ type Filter struct {
 	ProviderID    string
 	Group, User   string // require Tenant
 	Category      string
+	NoCategory    bool
+	Priority      int16
 	DeliveryState string
 	// ScheduledUntil is exclusive.
 	ScheduledUntil time.Time
@@ -48,13 +50,14 @@ func (f Filter) matches(j *Job) bool {
 		(f.Group == "" || f.Group == j.Group) && (f.User == "" || f.User == j.User) && f.Created.contains(j.ID) && f.Error.matches(j.failure()) &&
 		(f.Error == ErrorFilter{} || j.Status != StatusSent || f.Status != nil) &&
 		(f.Category == "" || f.Category == j.Category) && (f.DeliveryState == "" || f.DeliveryState == j.DeliveryState) &&
+		(!f.NoCategory || j.Category == "") && (f.Priority == 0 || f.Priority == j.Priority) &&
 		(f.ScheduledUntil.IsZero() || j.ScheduledAt.Before(f.ScheduledUntil)) &&
 		(f.ProviderID == "" || slices.Contains(f.providerIDs(), j.ProviderID))
 }
 
 // byJobRow reports whether f has a filter that no index covers and only the table of notifications can check.
 func (f Filter) byJobRow() bool {
-	return f.Category != "" || f.DeliveryState != "" || !f.ScheduledUntil.IsZero()
+	return f.Category != "" || f.NoCategory || f.Priority != 0 || f.DeliveryState != "" || !f.ScheduledUntil.IsZero()
 }
 
 // providerIDs returns ProviderID with and without angle brackets, because mail logs show message IDs in both ways.
@@ -209,6 +212,7 @@ with job as materialized (
             and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or n.group_name is not distinct from $10)
             and ($11::text is null or n.category = $11) and ($12::text is null or n.delivery_state = $12)
             and ($13::text is null or n.user_id is not distinct from $13) and ($14::timestamptz is null or n.scheduled_at <= $14)
+            and (not $15::boolean or n.category is null) and $16::smallint in (0, n.priority)
          offset 0) found
      where page.candidate
      order by {order}
@@ -262,6 +266,8 @@ func (f Filter) candidate(w indexScan) string {
 	add(w.shared, "x.tenant = $4::text")
 	add(f.Channel != nil && !outcomes, "x.channel = $7::text")
 	add(f.Category != "" && w.table == "@notifications", "x.category = $11::text")
+	add(f.NoCategory && w.table == "@notifications", "x.category is null")
+	add(f.Priority != 0 && (queue || w.table == "@notifications"), "x.priority = $16::smallint")
 	add(f.DeliveryState != "" && w.table == "@notifications", "x.delivery_state = $12::text")
 	add(!f.ScheduledUntil.IsZero() && w.table == "@notifications", "x.scheduled_at <= $14::timestamptz")
 	add(f.Error != ErrorFilter{} && queue, `concat(x.last_error, x.error_code) collate "C" ilike $8::text`)
@@ -407,6 +413,7 @@ func (s *Store) list(f Filter, w indexScan, before uuid.UUID, read, limit int) (
 	return s.listText(w, f.candidate(w)), []any{
 		pgUUID(before), read, limit + 1, f.Tenant, f.RecipientKey, f.Status, f.Channel, optional(f.Error.like()), f.providerIDs(),
 		optional(f.Group), optional(f.Category), optional(f.DeliveryState), optional(f.User), optionalTime(f.ScheduledUntil),
+		f.NoCategory, f.Priority,
 	}
 }
 

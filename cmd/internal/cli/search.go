@@ -37,7 +37,7 @@ func (j *job) endedAt() time.Time {
 type filter api.Search
 
 // filterFlags are the flags that bind registers.
-var filterFlags = []string{"channel", "tenant", "user", "group", "category", "delivery-state", "since", "until", "scheduled-until", "error", "error-contains"}
+var filterFlags = []string{"channel", "tenant", "user", "group", "category", "no-tenant", "no-category", "priority", "delivery-state", "since", "until", "scheduled-until", "error", "error-contains"}
 
 // bind registers the filters that list and cancel share.
 func (f *filter) bind(flags *flag.FlagSet) {
@@ -46,6 +46,9 @@ func (f *filter) bind(flags *flag.FlagSet) {
 	flags.StringVar(&f.User, "user", "", "filter by one of the tenant's users, by `ID`")
 	flags.StringVar(&f.Group, "group", "", "filter by one of the tenant's groups, by `name`")
 	flags.StringVar(&f.Category, "category", "", "filter by `category`")
+	flags.BoolVar(&f.NoTenant, "no-tenant", false, "only jobs without a tenant")
+	flags.BoolVar(&f.NoCategory, "no-category", false, "only jobs without a category")
+	flags.StringVar(&f.Priority, "priority", "", "filter by `priority`: LOW, NORMAL or HIGH")
 	flags.StringVar(&f.DeliveryState, "delivery-state", "", "filter by delivery `state`: delivered, bounced, complained or dropped")
 	bindTime(flags, &f.Since, "since", "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
 	bindTime(flags, &f.Until, "until", "only jobs created before this `time`")
@@ -162,7 +165,7 @@ func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 	var jobs []job
 	f.job, by.Tenant = nil, f.tenant.name
 	f.more, err = s.search(ctx, by, maxOthers, func(j *job) bool {
-		if f.tenant.excludes(j.Tenant) { // the API has no filter for the default tenant
+		if f.tenant.excludes(j.Tenant) { // earlier APIs have no filter for the default tenant
 			return true
 		}
 		jobs = append(jobs, *j)

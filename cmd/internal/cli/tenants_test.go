@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -101,4 +102,25 @@ func TestDefaultLimitsWarnAboutJobsWithoutATenant(t *testing.T) {
 		require.Equal(t, tenant == "", strings.Contains(warning, "Recent SMS jobs have no tenant"), warning)
 	}
 	require.Empty(t, l.run(t, "limits", "delete", "-defaults", "-reason", "r").err)
+}
+
+func TestBudgetAdviceCancelsOnlyTheExcess(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	l.ok(t, "budgets", "set", "EMAIL", "-daily", "10", "-reason", "r")
+	l.exec(t, `insert into @tenant_usage_log (tenant, channel, day, sent, copies)
+		select chr(10), 'EMAIL', (now() at time zone 'UTC')::date + d, 0, 10 from generate_series(0, 1) d`)
+	for _, flags := range []string{"", "", "-tenant acme", "-category login", "-priority HIGH", "-delay 1h"} {
+		l.ok(t, strings.Fields("send ann@example.com -subject Hi -text Hi "+flags)...)
+	}
+	advice := func() []string {
+		return strings.Fields(regexp.MustCompile(`cancel -channel.*`).FindString(l.run(t, "status").out))
+	}
+	require.Equal(t, "2 jobs cancelled.\n", l.ok(t, append(advice(), "-yes", "-reason", "r")...))
+	require.Empty(t, advice(), "the remaining jobs are no excess")
+	for _, bad := range []string{"-no-tenant -tenant acme", "-no-category -category login", "-priority urgent", "-priority="} {
+		require.Equal(t, exitUsage, l.run(t, strings.Fields("cancel -channel EMAIL -yes -reason r "+bad)...).code, bad)
+	}
+	_, err := l.client.ForTenant("acme").List(t.Context(), notifyq.ListParams{NoTenant: true})
+	require.ErrorIs(t, err, notifyq.ErrInvalid)
 }

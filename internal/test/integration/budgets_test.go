@@ -154,7 +154,7 @@ func TestBudgetProblemsNameTheSourceOnlyToOperators(t *testing.T) {
 	b.schedule(ownedBy("calm"))
 	p := b.budgetProblem(b.client)
 	require.Equal(t, notifyq.HealthCritical, p.Level)
-	require.Regexp(t, `^notifyq cancel -channel EMAIL -scheduled-until \S+ -tenant bolt -category loop$`, p.Command)
+	require.Regexp(t, `^notifyq cancel -channel EMAIL -scheduled-until \S+ -tenant bolt -category loop -priority NORMAL$`, p.Command)
 	require.Zero(t, b.budgetProblem(b.client.ForTenant("acme")))
 	require.Equal(t, notifyq.Problem{
 		Code: notifyq.ProblemBudgetExhausted, Level: notifyq.HealthWarning, Channel: "EMAIL",
