@@ -21,11 +21,11 @@ func sendersCommand() command {
 				if len(args) < 2 || args[1] == "" || args[0] != "set" && len(args) > 2 {
 					return usageError("expected an action and one tenant; only set takes senders")
 				}
-				err := explainMissingRoute(s.senders(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason))
-				if hasStatus(err, http.StatusNotFound) {
+				err := s.senders(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason)
+				if args[0] != "set" && hasStatus(err, http.StatusNotFound) {
 					return &failure{exitNotFound, "the tenant has no stored list of senders"}
 				}
-				return err
+				return explainMissingRoute(err)
 			}
 		},
 	}

@@ -124,3 +124,13 @@ func TestBudgetAdviceCancelsOnlyTheExcess(t *testing.T) {
 	_, err := l.client.ForTenant("acme").List(t.Context(), notifyq.ListParams{NoTenant: true})
 	require.ErrorIs(t, err, notifyq.ErrInvalid)
 }
+
+func TestSendersReportsAMissingList(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	for _, action := range []string{"show", "delete"} {
+		got := l.run(t, "senders", action, "acme", "-reason", "r")
+		require.Equal(t, exitNotFound, got.code, got.err)
+		require.Contains(t, got.err, "no stored list")
+	}
+}
