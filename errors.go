@@ -40,7 +40,7 @@ var (
 	ErrLeaseLost = errors.New("lease lost")
 )
 
-// ErrNotPending means that [Client.SendNow] found the job in another status. The current job is returned with the error.
+// ErrNotPending means that [Client.SendNow] found the job expired or in another status. The current job is returned with the error.
 var ErrNotPending = errors.New("only a pending notification can be sent now")
 
 // ErrBacklogFull means that the tenant has reached [TenantLimits.Backlog]. The notification was not stored

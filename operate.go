@@ -305,8 +305,8 @@ func (c *Client) cancelJobs(ctx context.Context, p *CancelParams, tenant *string
 }
 
 // SendNow makes a scheduled or retrying job due immediately. Pauses, open circuits, rate limits and category policies
-// still apply. A job that is already due keeps its place in the queue. If the job is not pending, SendNow returns the job
-// and [ErrNotPending].
+// still apply. A job that is already due keeps its place in the queue. If the job is not pending or has expired, SendNow
+// returns the job and [ErrNotPending].
 func (c *Client) SendNow(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	return perform(ctx, c, ownTx, action[Job]{
 		name: "send now", op: op,
@@ -318,6 +318,9 @@ func (c *Client) SendNow(ctx context.Context, id uuid.UUID, op Operation) (job J
 			job, err := c.get(ctx, q, id)
 			if err == nil && !done {
 				err = ErrNotPending
+				if job.Status == StatusPending {
+					err = fmt.Errorf("%w, and only until it expires", err)
+				}
 			}
 			return job, err
 		},

@@ -151,7 +151,7 @@ func problemFor(err error) *problem {
 	case errors.Is(err, notifyq.ErrNotParked):
 		return &problem{status: http.StatusConflict, code: codeNotParked, detail: "Only a parked event can be redriven."}
 	case errors.Is(err, notifyq.ErrNotPending):
-		return &problem{status: http.StatusConflict, code: codeNotPending, detail: "Only a pending notification can be sent now."}
+		return &problem{status: http.StatusConflict, code: codeNotPending, detail: "Only a pending notification can be sent now, and only until it expires."}
 	case errors.Is(err, notifyq.ErrRedriveOver):
 		return &problem{status: http.StatusConflict, code: codeRedriveOver, detail: "The redrive has already ended."}
 	case errors.Is(err, notifyq.ErrSchema):

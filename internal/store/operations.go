@@ -77,6 +77,7 @@ with due as (
     update @notification_queue q
        set next_attempt_at = least(q.next_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
      where q.id = $1::uuid and q.status + 0 = {pending} and ($2::text is null or q.tenant = $2)
+       and (select ` + jobUnexpiredSQL + ` from @notifications n where n.id = $1::uuid)
     returning q.id, q.tenant
 ), operation as (
     insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value
@@ -84,7 +85,7 @@ with due as (
 )
 select count(*) from due`)
 
-// SendNow makes a job due and reports whether it was pending.
+// SendNow makes a job due and reports whether it was pending and unexpired.
 func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
 	done, err := s.changed(ctx, q, sendNowSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 	if done && err == nil {

@@ -63,6 +63,17 @@ func TestExpireAfter(t *testing.T) {
 			s.expectCalls(0)
 			s.expectJob(id, expired)
 		},
+		"refuses SendNow": func(t *testing.T, s *stage) {
+			s.setNews(hourly)
+			own := s.request(func(n *notifyq.Notification) { n.ExpiresAt = time.Now().Add(time.Minute) })
+			stale, later := s.request(), s.request(nextMonth)
+			s.advance(2 * time.Hour)
+			for id, want := range map[uuid.UUID]error{own: notifyq.ErrNotPending, stale: notifyq.ErrNotPending, later: nil} {
+				_, err := s.client.SendNow(t.Context(), id, by)
+				require.ErrorIs(t, err, want)
+			}
+			s.expectCalls(0, "EMAIL")
+		},
 		"follows overrides": func(t *testing.T, s *stage) {
 			ids := map[string]uuid.UUID{}
 			for tenant, after := range map[string]time.Duration{"inherits": 0, "longer": 3 * time.Hour} {
