@@ -182,6 +182,9 @@ type StoredPolicy struct {
 	Override  bool
 	Tenant    string
 	UpdatedAt time.Time
+	// InheritedExpireAfter is the default's ExpireAfter, if an override has none. Only [Policies.Get] sets it. It is not part
+	// of Policy, so an override that is read and stored again keeps following the default.
+	InheritedExpireAfter time.Duration
 }
 
 // Set creates or replaces a category's policy. It applies to attempts that start two seconds after the commit or later.
@@ -379,7 +382,11 @@ func (ps Policies) Get(ctx context.Context, name string) (StoredPolicy, error) {
 	if found[key] == nil {
 		return StoredPolicy{}, databaseError("get policy", cmp.Or(err, ErrNotFound))
 	}
-	return storedPolicy(found[key])
+	p, err := storedPolicy(found[key])
+	if found[key].Row.ExpireAfterSeconds == 0 {
+		p.ExpireAfter, p.InheritedExpireAfter = 0, p.ExpireAfter
+	}
+	return p, err
 }
 
 const policyPage = 100

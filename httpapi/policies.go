@@ -150,6 +150,7 @@ func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 		Category: p.Category, Essential: p.Essential, Unsubscribe: p.Unsubscribe, TimeZone: api.Text(p.TimeZone), UpdatedAt: api.At(p.UpdatedAt),
 		Limits: make([]api.CategoryLimit, len(p.Limits)), QuietHours: make([]api.QuietHours, len(p.QuietHours)),
 		FallbackOnUndeliveredSeconds: int(p.FallbackOnUndelivered / time.Second), ExpireAfterSeconds: int(p.ExpireAfter / time.Second),
+		InheritedExpireAfterSeconds: int(p.InheritedExpireAfter / time.Second),
 	}
 	if p.Override {
 		body.Tenant = &p.Tenant

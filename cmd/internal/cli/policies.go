@@ -110,6 +110,9 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 	case action == "delete":
 		s.println("Policy deleted.")
 	default:
+		if p.InheritedExpireAfterSeconds > 0 {
+			s.warn("The default policy's expiry of " + count(p.InheritedExpireAfterSeconds, "second") + " also applies.")
+		}
 		rules := api.Policy{
 			Essential: p.Essential, Unsubscribe: p.Unsubscribe, Limits: p.Limits, QuietHours: p.QuietHours, TimeZone: string(p.TimeZone),
 			FallbackOnUndeliveredSeconds: p.FallbackOnUndeliveredSeconds, ExpireAfterSeconds: p.ExpireAfterSeconds,

@@ -39,3 +39,16 @@ func TestStaleJobsAreCountedAndCancelled(t *testing.T) {
 	require.NotContains(t, l.ok(t, "list", "-scheduled-until", hourAgo, "-o", "json"), "fresh")
 	require.Contains(t, l.ok(t, "cancel", "-scheduled-until", hourAgo, "-yes", "-reason", "r"), "1 job")
 }
+
+func TestOverrideKeepsInheritingItsExpiry(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":600}`, "-reason", "r")
+	l.ok(t, "policies", "set", "news", "-policy", "{}", "-tenant", "acme", "-reason", "r")
+	for _, format := range []string{"table", "json"} {
+		shown := l.run(t, "policies", "show", "news", "-tenant", "acme", "-o", format).out
+		l.ok(t, "policies", "set", "news", "-policy", shown, "-tenant", "acme", "-reason", "r")
+	}
+	l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":900}`, "-reason", "r")
+	require.Contains(t, l.ok(t, "policies", "show", "news", "-tenant", "acme"), "900 seconds")
+}

@@ -44,6 +44,7 @@ type StoredPolicy struct {
 
 	FallbackOnUndeliveredSeconds int `json:"fallbackOnUndeliveredSeconds" doc:"0 means that a primary's acceptance cancels its fallback"`
 	ExpireAfterSeconds           int `json:"expireAfterSeconds" doc:"0 means that the policy sets no expiry"`
+	InheritedExpireAfterSeconds  int `json:"inheritedExpireAfterSeconds,omitempty" doc:"The default's expiry, which applies because the override sets none. Lists omit it"`
 }
 
 // PolicyDryRun is the effect that a policy would have.
