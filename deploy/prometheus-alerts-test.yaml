@@ -135,6 +135,29 @@ tests:
               summary: SMS has been paused for an hour, and 8 notifications are due
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelpaused
 
+  - name: a budget runs low and then out
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_channel_budget_used_ratio{namespace="a",instance="a:1",channel="SMS"}', values: 0.7x20 0.8x20 1x20}
+    alert_rule_test:
+      - {alertname: NotifyqBudgetLow, eval_time: 5m, exp_alerts: []}
+      - alertname: NotifyqBudgetLow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: a, channel: SMS}
+            exp_annotations:
+              summary: SMS has used 80% of its daily budget
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbudgetlow
+      - {alertname: NotifyqBudgetExhausted, eval_time: 15m, exp_alerts: []}
+      - {alertname: NotifyqBudgetLow, eval_time: 25m, exp_alerts: []}
+      - alertname: NotifyqBudgetExhausted
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: a, channel: SMS}
+            exp_annotations:
+              summary: SMS has used its daily budget, so notifications wait until midnight UTC
+              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbudgetexhausted
+
   - name: an old worker is replaced after 30 minutes by one that does not serve its channel
     interval: 30s
     input_series:

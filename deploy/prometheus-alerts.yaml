@@ -133,6 +133,21 @@ groups:
         annotations:
           summary: "{{ $labels.channel }} has been paused for an hour, and {{ $value | printf \"%.0f\" }} notifications are due"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelpaused
+      - alert: NotifyqBudgetLow
+        expr: max by (namespace, channel) (notifyq_channel_budget_used_ratio) >= 0.8 < 1
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.channel }} has used {{ $value | humanizePercentage }} of its daily budget"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbudgetlow
+      - alert: NotifyqBudgetExhausted
+        # Jobs that wait for a budget are not lag, so no other alert covers them.
+        expr: max by (namespace, channel) (notifyq_channel_budget_used_ratio) >= 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.channel }} has used its daily budget, so notifications wait until midnight UTC"
+          runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbudgetexhausted
       - alert: NotifyqHandingBack
         # Outside shutdown, the usual cause is rejected credentials, where every probe releases a job. The rate window
         # is half of "for", so that a brief outage does not page. Probes of a held tenant or destination release jobs too,

@@ -11,7 +11,7 @@ type channelCollector struct {
 	sampler *sampler.Sampler
 
 	paused, circuitOpen, due, oldestDue, oldestReady, limited, workers, holds *prometheus.Desc
-	bounceRatio, complaintRatio, reports                                      *prometheus.Desc
+	bounceRatio, complaintRatio, reports, budget                              *prometheus.Desc
 }
 
 func newChannelCollector(s *sampler.Sampler) *channelCollector {
@@ -32,12 +32,14 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 		bounceRatio:    desc("channel_bounce_ratio", "Hard bounces per sent message over the last day.", "channel"),
 		complaintRatio: desc("channel_complaint_ratio", "Spam complaints per sent message over the last day.", "channel"),
 		reports:        desc("channel_reports", "Hard bounces and spam complaints over the last day.", "channel", "kind"),
+
+		budget: desc("channel_budget_used_ratio", "Used share of the daily budget outside its reserve. From 1, jobs below HIGH priority wait.", "channel"),
 	}
 }
 
 func (c *channelCollector) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		c.paused, c.circuitOpen, c.due, c.oldestDue, c.oldestReady, c.limited, c.workers, c.holds, c.bounceRatio, c.complaintRatio, c.reports,
+		c.paused, c.circuitOpen, c.due, c.oldestDue, c.oldestReady, c.limited, c.workers, c.holds, c.bounceRatio, c.complaintRatio, c.reports, c.budget,
 	} {
 		to <- d
 	}
@@ -58,6 +60,9 @@ func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
 		to <- gauge(c.oldestReady, s.ReadyLag.Seconds(), name)
 		to <- gauge(c.limited, float64(s.Limited), name)
 		to <- gauge(c.workers, float64(s.Workers), name)
+		if b := s.Budget; b.Daily > 0 {
+			to <- gauge(c.budget, float64(s.BudgetUsed)/float64(b.Daily-b.Reserve), name)
+		}
 		if r := s.Reports; r.Sent > 0 {
 			to <- gauge(c.bounceRatio, float64(r.Bounced)/float64(r.Sent), name)
 			to <- gauge(c.complaintRatio, float64(r.Complained)/float64(r.Sent), name)

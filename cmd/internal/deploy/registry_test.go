@@ -54,6 +54,7 @@ func scraped(t *testing.T) registry {
 		{Provider: "ses", Kind: notifyq.ReportBounced, Channel: notifyq.ChannelEmail, Address: "gone@example.test"},
 	})
 	require.NoError(t, err)
+	require.NoError(t, client.SetBudget(t.Context(), notifyq.ChannelSMS, notifyq.Budget{Daily: 10}, notifyq.Operation{Actor: "test"}))
 	mux := serviceMux(t, client, collector)
 
 	post := httptest.NewRequest(http.MethodPost, "/queue/notifications",
