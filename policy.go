@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/sender"
@@ -260,6 +261,9 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 		return count, format.encode(page.Last), nil
 	}
 	ps.warn(ctx, row.PolicyKey, &p)
+	if count == 0 && cursor == "" {
+		c.warn(ctx, "count expired jobs", diagnose.Target{Unmatched: filter})
+	}
 	return count, "", nil
 }
 

@@ -32,6 +32,8 @@ func TestStaleJobsAreCountedAndCancelled(t *testing.T) {
 	}
 	l.exec(t, `update @notifications set created_at = now() - interval '2 h', scheduled_at = now() - interval '2 h' where idempotency_key = 'stale'`)
 	require.JSONEq(t, `{"expired":1}`, l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":3600}`, "-dry-run", "-o", "json"))
+	require.Contains(t, l.ok(t, "policies", "set", "News", "-policy", `{"expireAfterSeconds":3600}`, "-dry-run"), `Did you mean "news"?`)
+	require.NotContains(t, l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":86400}`, "-dry-run"), "Did you mean")
 	require.Equal(t, exitNotFound, l.run(t, "policies", "show", "news").code)
 	require.Equal(t, exitUsage, l.run(t, "policies", "delete", "news", "-dry-run", "-reason", "r").code)
 	require.Equal(t, exitUsage, l.run(t, "cancel", "-category", "news", "-scheduled-until", "", "-yes", "-reason", "r").code)
