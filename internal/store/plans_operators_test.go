@@ -27,7 +27,7 @@ func (p *planTables) operatorPlans() map[string]planned {
 		"cancel":      {sql: p.store.sql(cancelSQL), args: append([]any{id, none}, by...), reads: []string{queueByID, slotByID, optionsByName}},
 		"redrive":     {sql: p.store.sql(redriveSQL), args: append([]any{id, none}, by...), reads: []string{policyByKey, policyExpiry, outcomeByID, jobByID, "notification_attempts_pkey"}},
 		"cancel many": {sql: p.store.sql(cancelManySQL), args: []any{uuids(p.ids()), none, "actor", "reason", true}, reads: []string{queueByID, slotByID, optionsByName}},
-		"send now":    {sql: p.store.sql(sendNowSQL), args: append([]any{id, none}, by...), reads: []string{queueByID}},
+		"send now":    {sql: p.store.sql(sendNowSQL), args: append([]any{id, none}, by...), reads: []string{queueByID, jobByID, policyByKey, policyExpiry}},
 		"named forms": {sql: p.store.sql(namedFormsSQL), args: []any{"ann@example.com", none}, reads: []string{"notifications_named_recipient"}},
 		"erase finished": {
 			sql: p.store.sql(eraseFinishedSQL), args: []any{uuids(p.ids()), []string{"key"}},
