@@ -304,6 +304,9 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 			if !e.HasBody {
 				query, text = "?reason="+url.QueryEscape(reason), ""
 			}
+			if e.Path == "/replay" { // its body is a file
+				query, text = "?vendorLog=true&reason="+url.QueryEscape(reason), nobodysID
+			}
 			return s.do(t, e.Method, target+query, text, bearer(allSystem)...)
 		}
 		if required == "" || !e.HasBody {
@@ -311,7 +314,7 @@ func TestChangesNeedAReasonWhenConfigured(t *testing.T) {
 		}
 		because("  ").requireFault(t, "reason")
 		require.NotEqual(t, http.StatusBadRequest, because("the provider is back").status, target)
-		if e.HasBody {
+		if e.HasBody && e.Path != "/replay" {
 			for text, field := range map[string]string{`{}`: "reason", `{"reason":7}`: "reason", `{"reason":null}`: "reason", `[]`: "body"} {
 				s.do(t, e.Method, target, text, bearer(allSystem)...).requireFault(t, field)
 			}

@@ -148,7 +148,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 35, tried)
+	require.Equal(t, 37, tried)
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {

@@ -44,7 +44,7 @@ var goSettings = []string{"GOMEMLIMIT", "GOMAXPROCS"}
 // load parses an environment as a binary does, and fails on unknown variables.
 func load(t *testing.T, role settings.Role, env map[string]string) settings.Settings {
 	t.Helper()
-	known := settingNames(t)
+	known := append(settingNames(t), "PROVIDER_SMS_ALLOWED_RECIPIENTS") // the help has only the pattern of a channel's settings
 	environ := make([]string, 0, len(env))
 	for name, value := range env {
 		require.True(t, slices.Contains(known, name) || slices.Contains(goSettings, name), "there is no setting %s", name)
