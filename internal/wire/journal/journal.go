@@ -27,7 +27,6 @@ const (
 	SuppressionRemoved = "suppression.removed"
 	RequestFinished    = "request.finished"
 	Sent               = "notification.sent"
-	delivered          = "notification.delivered"
 )
 
 // Event has the members of all those topics. A key in a vendor's log becomes a Sent event, which may lack its ID and time.
@@ -114,7 +113,7 @@ func (h *History) Read(r io.Reader, vendorLog bool) error {
 	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	add := h.addEvents
 	if vendorLog {
-		add = h.addKeys
+		add = (&logReader{h, map[string][]Event{}, map[uuid.UUID]bool{}}).add
 	}
 	for rest := bytes.TrimSpace(text); len(rest) > 0; {
 		record, _, _ := bytes.Cut(rest, []byte("\n"))
@@ -153,11 +152,17 @@ var (
 	deliveryKey = regexp.MustCompile(`(?i)[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
 	listName    = regexp.MustCompile(`(?i)^(items|messages|data|events|records|results)$`)
 	// notSent matches a whole cell or value, so that a subject such as "Payment failed" does not count.
-	notSent = regexp.MustCompile(`(?i)(^|[,;\t|]|":)\s*"?(email\.)?` + failures + `"?\s*($|[,;\t|}])|\bstatus=` + failures + `\b`)
-	logTime = regexp.MustCompile(`(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)? ?(?:([+-]\d\d):?(\d\d)?)?|"timestamp":\s*"?(\d{10})`)
+	notSent = regexp.MustCompile(`(?i)(^|[,;\t|]|":)\s*"?(email\.|policy_|generation_)?` + failures + `"?\s*($|[,;\t|}])|\bstatus="?` + failures + `\b`)
+	// A server's log line has no cells, so any word outside quotes counts.
+	serverLine    = regexp.MustCompile(`^[^,;\t|{"]*\d\d:\d\d:\d\d[^\s,;|]*( [^\s,;|]+){2} `)
+	failureWord   = regexp.MustCompile(`(?i)^([^"]|"[^"]*")*[ (=\[]` + failures + `($|[ ):,\]])`)
+	queueLine     = regexp.MustCompile(`(?:\b(?:postfix[\w./-]*|sendmail|sm-mta)(?:\[\d+\])?: |"MESSAGE" ?: ?")(\w+): (.*)`)
+	queueAccepted = regexp.MustCompile(`^from=.*\(queue active\)|^milter-hold:|^to=.*, (status=sent|stat=(Sent|Deferred|queued))`)
+	logTime       = regexp.MustCompile(`(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)? ?(?:([+-]\d\d):?(\d\d)?)?|"timestamp":\s*"?(\d{10})`)
 )
 
-const failures = `(failed|reject|rejected|refused|drop|dropped|cancell?ed|dead_lettered)`
+const failures = `(failed|(rendering )?failure|error|reject(ed|ion)?|refused|blocked|drop(ped)?|defer(red|ral)?|cancell?ed|expired|invalid|` +
+	`suppressed|undelivered|not[ _](sent|delivered)|dead_lettered)`
 
 // addEvents finds events in a record. A receiver may have stored them in an envelope, a JSON string or a CSV cell.
 func (h *History) addEvents(record []byte, depth int) (err error) {
@@ -205,8 +210,6 @@ func (h *History) addEvent(body []byte) error {
 	var e Event
 	err := json.Unmarshal(body, &e)
 	switch e.Type = kind.Type; e.Type {
-	case delivered:
-		e.Type = Sent
 	case "":
 		if kind.JobID != "" && kind.Status == "SENT" {
 			e.Type = Sent
@@ -247,8 +250,40 @@ func (h *History) addEvent(body []byte) error {
 	return nil
 }
 
-// addKeys takes every delivery key in a record as sent, unless the record reports a failure.
-func (h *History) addKeys(record []byte, depth int) (err error) {
+// logReader reads one vendor's log.
+type logReader struct {
+	*History
+	offered map[string][]Event // by the mail server's queue ID
+	queued  map[uuid.UUID]bool // only the mail server decides about these keys, although its filters log them too
+}
+
+// addQueueLine follows a message by its queue ID, because a mail server logs the Message-ID before it accepts the message.
+func (h *logReader) addQueueLine(record []byte, id, text string) {
+	if queueAccepted.MatchString(text) {
+		h.Events = append(h.Events, h.offered[id]...)
+		delete(h.offered, id)
+	} else if strings.HasPrefix(text, "message-id=") || strings.Contains(text, ", msgid=") {
+		h.offered[id] = keysIn(record) // queue IDs are reused
+		for _, e := range h.offered[id] {
+			h.queued[e.JobID] = true
+		}
+	}
+}
+
+func keysIn(record []byte) (sent []Event) {
+	at := timeIn(string(record))
+	for _, key := range deliveryKey.FindAll(record, -1) {
+		sent = append(sent, Event{Type: Sent, JobID: uuid.MustParse(string(key)), At: at})
+	}
+	return sent
+}
+
+func reportsFailure(record []byte) bool {
+	return notSent.Match(bytes.ReplaceAll(record, []byte(`\"`), []byte(`"`))) || serverLine.Match(record) && failureWord.Match(record)
+}
+
+// add takes every delivery key in a record as sent, unless the record reports a failure.
+func (h *logReader) add(record []byte, depth int) (err error) {
 	var object map[string]json.RawMessage
 	var parts []json.RawMessage
 	if json.Unmarshal(record, &parts) != nil && json.Unmarshal(record, &object) == nil {
@@ -260,17 +295,16 @@ func (h *History) addKeys(record []byte, depth int) (err error) {
 		}
 	}
 	for _, part := range parts {
-		err = cmp.Or(err, h.count(h.addKeys, part, depth+1))
+		err = cmp.Or(err, h.count(h.add, part, depth+1))
 	}
-	switch {
+	switch line := queueLine.FindSubmatch(record); {
 	case parts != nil:
+	case line != nil:
+		h.addQueueLine(record, string(line[1]), string(line[2]))
 	case bytes.Contains(record, []byte("eventId")) && ownEvent.Match(record):
 		return errors.New("must be a vendor's log, but has notifyq's events")
-	case !notSent.Match(record):
-		at := timeIn(string(record))
-		for _, key := range deliveryKey.FindAll(record, -1) {
-			h.Events = append(h.Events, Event{Type: Sent, JobID: uuid.MustParse(string(key)), At: at})
-		}
+	case !reportsFailure(record):
+		h.Events = append(h.Events, slices.DeleteFunc(keysIn(record), func(e Event) bool { return h.queued[e.JobID] })...)
 	}
 	return err
 }
