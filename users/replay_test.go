@@ -136,6 +136,19 @@ func TestReplayFindsTheItemsOfADigest(t *testing.T) {
 	}
 }
 
+func TestLateDigestIsListedAtItsCreationTime(t *testing.T) {
+	t.Parallel()
+	a, _ := newRestorable(t)
+	item := notifyq.Notification{Digest: &notifyq.Digest{Window: time.Minute}}
+	first, _ := a.queueMail("ann", "1", item), a.queueMail("ann", "2", item)
+	require.Len(t, a.run(time.Hour), 1)
+	digest := a.job(a.job(first.ID).DigestID)
+	page, err := a.queue.List(t.Context(), notifyq.ListParams{Since: digest.CreatedAt, Until: digest.CreatedAt.Add(time.Microsecond)})
+	require.NoError(t, err)
+	require.Len(t, page.Jobs, 1)
+	require.Equal(t, digest.ID, page.Jobs[0].ID)
+}
+
 func TestReplayKeepsTheLatestChoice(t *testing.T) {
 	t.Parallel()
 	for _, restoreEvents := range []bool{true, false} {

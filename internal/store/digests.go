@@ -226,13 +226,17 @@ func (s *Store) MoveBuckets(ctx context.Context, pool *pgxpool.Pool, moves []Buc
 	})
 }
 
+// A held digest can have a lower ID than an item that it missed, so the search starts a little before the item.
 var splitBucketsSQL = register(`
 select b.item
   from unnest({arrays}) as b({columns})
  cross join lateral (
-     select from (select * from @notifications n where n.user_id = b.user_id and n.tenant = b.tenant offset 0) n
+     select from ((select * from @notifications n where n.user_id = b.user_id and n.tenant = b.tenant and n.id > b.item offset 0)
+                  union all
+                  (select * from @notifications n where `+jobsFor("b.user_id", "b.tenant").older("n", "b.item")+`
+                    order by `+jobsFor("b.user_id", "b.tenant").newestFirst("n")+` limit 200)) n
       where n.digest_size > 0 and n.moved_at is not null and n.channel = b.channel and coalesce(n.category, '') = b.category
-        and coalesce(n.digest_key, '') = b.digest_key and n.created_at > (select i.created_at from @notifications i where i.id = b.item)
+        and coalesce(n.digest_key, '') = b.digest_key and n.scheduled_at > (select i.created_at from @notifications i where i.id = b.item)
       limit 1) moved`, digestBucketColumns.parts(1)...)
 
 // SplitBuckets returns the Item of each user's bucket that missed a digest because of a change of address. That digest was
@@ -350,8 +354,11 @@ func (s *Store) InsertDigests(ctx context.Context, tx Querier, digests []*NewDig
 // FirstIDAt returns the part of an ID that holds its creation time.
 func FirstIDAt(t time.Time) uuid.UUID { return firstIDAt(t) }
 
-// Each tail is a whole ID here. A digest is due when it is created, which is in the past for a replayed one.
-var insertWithIDsSQL = registerInsert(gatedJobColumns, "false", "null", "{id}", "i.tail::uuid", "{created_at}", "i.due_at")
+// Each tail is a whole ID here. Filters by creation time read IDs, so created_at is the time in the ID; see firstIDAt.
+// scheduled_at is when the digest was built.
+var insertWithIDsSQL = registerInsert(gatedJobColumns, "false", "null", "{id}", "i.tail::uuid", "{created_at}", `
+           least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000
+                                         + (('x' || substr(i.tail, 16, 3))::bit(12)::integer * 1000 + 4095) / 4096) / 1e6))`)
 
 // insertWithIDs is Insert for digests. Its results have only IDs.
 func (s *Store) insertWithIDs(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {

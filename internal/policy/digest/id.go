@@ -27,7 +27,10 @@ func newID(items []store.DigestItem) uuid.UUID {
 	closed := slices.MinFunc(items, func(a, b store.DigestItem) int { return a.WindowEnd.Compare(b.WindowEnd) }).WindowEnd
 	for i, item := range items {
 		ids[i] = item.ID
-		for _, t := range []time.Time{closed, item.ScheduledAt, store.TimeOf(item.ID)} {
+		if created := store.TimeOf(item.ID); created.After(at) { // retention needs a digest to follow its items
+			at = created
+		}
+		for _, t := range []time.Time{closed, item.ScheduledAt} {
 			if t.After(at) && !t.After(item.LockedAt) { // SendNow can end the wait early
 				at = t
 			}

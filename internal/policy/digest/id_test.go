@@ -56,3 +56,10 @@ func TestKeyLeadsOnlyToItemsThatWereSent(t *testing.T) {
 		require.WithinDuration(t, item('a').WindowEnd, store.TimeOf(id), time.Millisecond)
 	}
 }
+
+func TestDigestFollowsItsItemsAfterTheClockWasSetBack(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	item := store.DigestItem{ID: store.FirstIDAt(now), ScheduledAt: now, WindowEnd: now.Add(time.Hour), LockedAt: now.Add(-time.Second)}
+	require.Greater(t, newID([]store.DigestItem{item}).String(), item.ID.String())
+}

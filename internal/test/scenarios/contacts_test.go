@@ -42,7 +42,7 @@ func addressesDoNotSplitDigests(l *ledger, fail failFunc) {
 		return j.isDigest() && j.has("user") && j.channel() != "PUSH" && j.Reason != notifyq.ReasonUnreachable
 	})
 	for _, first := range digests {
-		r := l.runs[l.runAt(first.CreatedAt)]
+		r := l.runs[l.runAt(first.ScheduledAt)]
 		contact := r.settings[0].contacts(first.user(), first.channel())
 		if contact == nil || !r.always(func(s settings) bool {
 			return slices.Equal(s.contacts(first.user(), first.channel()), contact) && !s.forbidsChannel(first.user(), first.Category, first.channel())
@@ -50,7 +50,7 @@ func addressesDoNotSplitDigests(l *ledger, fail failFunc) {
 			continue
 		}
 		for _, later := range digests {
-			if later.user() != first.user() || later.Channel != first.Channel || later.Category != first.Category || !later.CreatedAt.After(first.CreatedAt) {
+			if later.user() != first.user() || later.Channel != first.Channel || later.Category != first.Category || !later.ScheduledAt.After(first.ScheduledAt) {
 				continue
 			}
 			for _, req := range later.requests {

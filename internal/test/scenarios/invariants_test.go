@@ -196,7 +196,7 @@ func (l *ledger) withdraws(w *withdrawal, j *job) bool {
 	if !j.isDigest() || len(items) == 0 {
 		return slices.Contains(w.jobs, j.ID)
 	}
-	return w.erases() || w.has("group") && len(items) == len(j.requests) || w.end.bindsRun(l.runAt(j.CreatedAt))
+	return w.erases() || w.has("group") && len(items) == len(j.requests) || w.end.bindsRun(l.runAt(j.ScheduledAt))
 }
 
 func (l *ledger) mayWithdraw(w *withdrawal, j *job) bool {
@@ -308,7 +308,7 @@ func digestsCarryTheirItems(l *ledger, fail failFunc) {
 			if item.TimeZone = digest.TimeZone; r.has("user") {
 				item.to = "" // a user's opt-outs apply to the digest, which may move
 			}
-			if why := l.runs[l.runAt(digest.CreatedAt)].forbids(&item, digest.CreatedAt); why != "" && !l.zoneChanged(&item) {
+			if why := l.runs[l.runAt(digest.ScheduledAt)].forbids(&item, digest.ScheduledAt); why != "" && !l.zoneChanged(&item) {
 				fail("%v was built although %s %s", digest, r.key, why)
 			}
 		}
