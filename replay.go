@@ -49,7 +49,7 @@ type ReplayCounts struct {
 
 // Replayed is the result of [Client.Replay].
 type Replayed struct {
-	Sent, Cancelled                             ReplayCounts // jobs; a digest counts once
+	Sent, Cancelled, DeadLettered               ReplayCounts // jobs; a digest counts once
 	Suppressions, Preferences, Erasures, Purges ReplayCounts // events
 	// Ignored counts the records with nothing to apply, such as headers, failures and the application's own events.
 	Ignored int
@@ -60,6 +60,7 @@ type Replayed struct {
 // Replay applies what happened after a backup to the restored database. Call it before workers start.
 //
 // Jobs that were sent become SENT with [ReasonReported], whatever their status, and count as usage on the day they were sent.
+// A job that was dead-lettered with [ReasonAmbiguous] becomes a dead letter again.
 // Cancellations, opt-outs, preferences, erasures and purges are applied again; see ClientConfig.RestoreEvents. Stored users are
 // changed only if the client was passed to package users.
 //
@@ -202,36 +203,61 @@ func (r *replay) each(ctx context.Context, counts *ReplayCounts, events []*journ
 	return nil
 }
 
+// replayedCalls has the jobs that have reached a provider, or may have.
+type replayedCalls struct {
+	at map[uuid.UUID]time.Time
+	// unknown has the dead letters among them. The value is false if no event has the reason, so only at-most-once jobs are ended.
+	unknown map[uuid.UUID]bool
+	items   map[uuid.UUID][]uuid.UUID // the requests that each job decided
+}
+
 func (r *replay) jobs(ctx context.Context) error {
-	sent, requests := map[uuid.UUID]time.Time{}, map[uuid.UUID]*journal.Event{}
-	for _, e := range r.ofType(journal.Sent, journal.RequestFinished) {
-		if id := e.Subject(); e.Type == journal.Sent || e.Outcome == store.RequestSent {
-			if sent[id].IsZero() || !e.At.IsZero() && e.At.Before(sent[id]) {
-				sent[id] = e.At
+	calls := replayedCalls{map[uuid.UUID]time.Time{}, map[uuid.UUID]bool{}, map[uuid.UUID][]uuid.UUID{}}
+	requests, failures := map[uuid.UUID]*journal.Event{}, map[uuid.UUID]*journal.Event{}
+	for _, e := range r.ofType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
+		switch id := e.Subject(); {
+		case e.Type == journal.Sent || e.Outcome == store.RequestSent:
+			if calls.at[id].IsZero() {
+				calls.at[id] = e.At
 			}
 			if e.At.IsZero() {
 				r.warnings["Some records have no ISO 8601 or Unix time. Their jobs count as sent on the day they were due."] = true
 			}
-		} else if e.Outcome != store.RequestCancelled {
-			r.Ignored++
+		case isCancellation(e):
+		case failures[id] == nil || e.Reason != "" || e.At.After(failures[id].At):
+			failures[id] = e
 		}
 		if last := requests[e.JobID]; e.Type == journal.RequestFinished && (last == nil || e.Sequence >= last.Sequence) {
 			requests[e.JobID] = e
 		}
 	}
-	reasons, items := map[uuid.UUID]string{}, map[uuid.UUID][]uuid.UUID{}
-	for _, e := range requests {
-		if _, wasSent := sent[e.DecidedBy]; wasSent {
-			items[e.DecidedBy] = append(items[e.DecidedBy], e.JobID)
-		} else if e.Outcome == store.RequestCancelled {
-			reason := cmp.Or(e.Reason, ReasonCancelRequested)
-			reasons[e.JobID], reasons[e.DecidedBy] = reason, reason
+	for id, e := range failures {
+		if _, sent := calls.at[id]; !sent && (e.Reason == ReasonAmbiguous || e.Reason == "" && e.Outcome != store.RequestFailed) {
+			calls.at[id], calls.unknown[id] = e.At, e.Reason != ""
+		} else {
+			r.Ignored++
 		}
 	}
-	if err := r.cancel(ctx, reasons); err != nil || len(sent) == 0 { // first, so that no cancelled item is taken for part of a digest
+	reasons := map[uuid.UUID]string{}
+	for _, e := range requests {
+		_, called := calls.at[e.DecidedBy]
+		if _, unknown := calls.unknown[e.DecidedBy]; isCancellation(e) && (!called || unknown) {
+			reason := cmp.Or(e.Reason, ReasonCancelRequested)
+			reasons[e.JobID], reasons[e.DecidedBy] = reason, reason
+		} else if called {
+			calls.items[e.DecidedBy] = append(calls.items[e.DecidedBy], e.JobID)
+		}
+	}
+	if err := r.cancel(ctx, reasons); err != nil || len(calls.at) == 0 { // first, so that no cancelled item is taken for part of a digest
 		return err
 	}
-	return r.send(ctx, sent, items)
+	return r.endCalls(ctx, calls)
+}
+
+// isCancellation includes a request that was cancelled after an attempt with an unknown outcome.
+func isCancellation(e *journal.Event) bool {
+	failures := []string{ReasonExpired, ReasonRefused, ReasonNotAllowed, ReasonExhausted, ReasonLeaseExpired, ReasonAmbiguous}
+	return e.Outcome == store.RequestCancelled || e.Outcome == store.RequestUnknown && !slices.Contains(failures, e.Reason)
 }
 
 func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
@@ -284,43 +310,78 @@ func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error
 	return nil
 }
 
-func (r *replay) send(ctx context.Context, sent map[uuid.UUID]time.Time, named map[uuid.UUID][]uuid.UUID) error {
+func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 	var waiting []store.WaitingItem
 	s := r.c.store
 	if err := r.c.inTx(ctx, func(q store.Querier) (err error) { waiting, err = s.WaitingItems(ctx, q); return err }); err != nil {
 		return err
 	}
 	digests := digest.NewRestorer(waiting)
-	for _, ids := range replayBatches(sent) {
+	for _, ids := range replayBatches(calls.at) {
+		var sent, unknown []uuid.UUID
 		buckets, items := map[uuid.UUID]store.DigestBucket{}, map[uuid.UUID][]uuid.UUID{}
 		for _, id := range ids {
-			if b, found := digests.Take(id, named[id]); found != nil && !slices.Contains(found, id) {
+			if b, found := digests.Take(id, calls.items[id]); found != nil && !slices.Contains(found, id) {
 				buckets[id], items[id] = b, found
 			}
+			if _, dead := calls.unknown[id]; dead {
+				unknown = append(unknown, id)
+			} else {
+				sent = append(sent, id)
+			}
 		}
-		err := r.changeJobs(ctx, &r.Sent, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
-			for id, b := range buckets {
-				if err := digest.Restore(ctx, s, q, id, b, items[id]); err != nil {
-					return err
+		lock := func(q store.Querier, ids []uuid.UUID) ([]store.ReplayedJob, error) {
+			for _, id := range ids {
+				if certain, dead := calls.unknown[id]; items[id] != nil {
+					if err := digest.Restore(ctx, s, q, id, buckets[id], items[id], dead && !certain); err != nil {
+						return nil, err
+					}
 				}
 			}
 			jobs, err := s.LockReplayedJobs(ctx, q, ids)
-			if err != nil {
-				return err
-			}
+			return slices.DeleteFunc(jobs, func(j store.ReplayedJob) bool { return j.Item }), err // an item's ID is no delivery key
+		}
+		err := r.changeJobs(ctx, &r.Sent, sent, func(q store.Querier, changed map[uuid.UUID]bool) error {
+			jobs, err := lock(q, sent)
 			var unsent []uuid.UUID
-			for _, j := range slices.DeleteFunc(jobs, func(j store.ReplayedJob) bool { return j.Item }) { // an item's ID is no delivery key
+			for _, j := range jobs {
 				if changed[j.ID] = !j.Billed || items[j.ID] != nil; !j.Billed {
 					unsent = append(unsent, j.ID)
 				}
 			}
-			return s.ReplaySent(ctx, q, unsent, sent)
+			if err != nil {
+				return err
+			}
+			return s.ReplaySent(ctx, q, unsent, calls.at)
 		})
+		if err == nil && unknown != nil {
+			err = r.deadLetter(ctx, calls, unknown, lock)
+		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid.UUID, lock func(store.Querier, []uuid.UUID) ([]store.ReplayedJob, error)) error {
+	return r.changeJobs(ctx, &r.DeadLettered, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
+		jobs, err := lock(q, ids)
+		if err != nil {
+			return err
+		}
+		var dead []uuid.UUID
+		for _, j := range jobs {
+			if changed[j.ID] = false; !j.Billed && (j.AtMostOnce || calls.unknown[j.ID]) {
+				dead = append(dead, j.ID)
+			}
+		}
+		dead, err = r.c.store.ReplayUnknown(ctx, q, dead, calls.at)
+		for _, id := range dead {
+			changed[id] = true
+		}
+		return err
+	})
 }
 
 // hashedNames has the names behind the hashes in events.

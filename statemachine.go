@@ -65,8 +65,8 @@ var reportTransitions = map[Status][]Status{
 
 // replayTransitions lists the transitions of a replay after a restore.
 var replayTransitions = map[Status][]Status{
-	StatusPending:      {StatusSent, StatusCancelled},
-	StatusProcessing:   {StatusSent, StatusCancelled},
+	StatusPending:      {StatusSent, StatusCancelled, StatusDeadLettered},
+	StatusProcessing:   {StatusSent, StatusCancelled, StatusDeadLettered},
 	StatusFailed:       {StatusSent},
 	StatusDeadLettered: {StatusSent},
 	StatusCancelled:    {StatusSent},

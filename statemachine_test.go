@@ -205,7 +205,10 @@ var operatorOperations = []jobOperation{
 	}},
 }
 
-var replayOperations = []jobOperation{{"Replay of a send", "", replayOutcome("sent")}, {"Replay of a cancellation", "", replayOutcome("cancelled")}}
+var replayOperations = []jobOperation{
+	{"Replay of a send", "", replayOutcome("sent")}, {"Replay of a cancellation", "", replayOutcome("cancelled")},
+	{"Replay of a dead letter", "", replayOutcome(`unknown","reason":"ambiguous`)},
+}
 
 func replayOutcome(outcome string) func(context.Context, *Client, uuid.UUID) error {
 	return func(ctx context.Context, c *Client, id uuid.UUID) error {

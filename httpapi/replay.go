@@ -54,7 +54,8 @@ func replayHistory(ctx context.Context, c *call) (reply, error) {
 	return reply{body: api.ReplayedHistory{
 		Sent: api.ReplayCounts(r.Sent), Cancelled: api.ReplayCounts(r.Cancelled), Suppressions: api.ReplayCounts(r.Suppressions),
 		Preferences: api.ReplayCounts(r.Preferences), Erasures: api.ReplayCounts(r.Erasures), Purges: api.ReplayCounts(r.Purges),
-		Ignored: r.Ignored, Unmatched: uuid.UUIDs(r.Unmatched).Strings(), Failed: uuid.UUIDs(r.Failed).Strings(),
+		DeadLettered: api.ReplayCounts(r.DeadLettered),
+		Ignored:      r.Ignored, Unmatched: uuid.UUIDs(r.Unmatched).Strings(), Failed: uuid.UUIDs(r.Failed).Strings(),
 	}}, err
 }
 

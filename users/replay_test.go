@@ -2,6 +2,7 @@ package users_test
 
 import (
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -66,7 +67,7 @@ func replayTwice(t *testing.T, root *notifyq.Client, events string) notifyq.Repl
 	require.NoError(t, err)
 	r, err := root.Replay(t.Context(), notifyq.ReplayParams{Events: strings.NewReader(events), Operation: op})
 	require.NoError(t, err)
-	require.Zero(t, r.Sent.Applied+r.Cancelled.Applied+r.Suppressions.Applied+r.Preferences.Applied+r.Erasures.Applied+r.Purges.Applied, "%+v", r)
+	require.Zero(t, r.Sent.Applied+r.Cancelled.Applied+r.DeadLettered.Applied+r.Suppressions.Applied+r.Preferences.Applied+r.Erasures.Applied+r.Purges.Applied, "%+v", r)
 	return first
 }
 
@@ -107,6 +108,39 @@ func TestReplayBillsJobsOnTheDayTheyWereSent(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrInvalid, "a tenant's client")
 	_, err = root.Replay(t.Context(), notifyq.ReplayParams{Events: strings.NewReader(log)})
 	requireInvalid(t, "Events", err)
+}
+
+func TestReplayDoesNotRepeatAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	for _, requestEvents := range []bool{true, false} {
+		a, root := newRestorable(t)
+		a.worker.RequestEvents = requestEvents
+		a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
+			if d.Recipient == "cy@x.test" {
+				_, _ = a.queue.CancelByKey(t.Context(), a.job(d.Key).IdempotencyKey, op) // the number of calls shows that it worked
+			}
+			return notifyq.Receipt{}, notifyq.Ambiguous(errors.New("no reply"))
+		}
+		fallback := &notifyq.Fallback{Channel: sms, Recipient: "+15550100100", Payload: json.RawMessage(`{}`)}
+		once := a.queueMail("ann", "once", notifyq.Notification{OnAmbiguous: notifyq.AmbiguousPark, Fallback: fallback})
+		item := a.queueMail("bob", "item", notifyq.Notification{OnAmbiguous: notifyq.AmbiguousPark, Digest: &notifyq.Digest{Window: time.Minute}})
+		a.queueMail("cy", "cancelled", notifyq.Notification{})
+		restore := a.backUp()
+		require.Len(t, a.run(time.Hour), 3)
+		events := a.received()
+
+		restore()
+		a.provider.Answer = nil
+		require.Equal(t, counts{Applied: 2}, replayTwice(t, root, events).DeadLettered)
+		require.Equal(t, map[bool][]string{false: {"cy@x.test cancelled"}}[requestEvents], a.run(0))
+		recorded, err := root.RecordReports(t.Context(), []notifyq.Report{{Provider: "p", Kind: notifyq.ReportDelivered, JobID: a.job(item.ID).DigestID}})
+		require.NoError(t, err)
+		require.Equal(t, 1, recorded.Settled)
+		_, err = root.Redrive(t.Context(), once.ID, op)
+		require.NoError(t, err)
+		require.Equal(t, counts{Unchanged: 2}, replayTwice(t, root, events).DeadLettered)
+		require.Equal(t, []string{"ann@x.test once"}, a.run(time.Hour))
+	}
 }
 
 func TestReplayFindsTheItemsOfADigest(t *testing.T) {

@@ -102,11 +102,12 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 
 // ReplayedJob is the state of a job that a replay names.
 type ReplayedJob struct {
-	ID       uuid.UUID
-	Queued   bool
-	Item     bool // it can be sent only in a digest
-	Billed   bool // it is sent, or a report has proven an attempt
-	Follower bool // it shares the fallback of another device's job
+	ID         uuid.UUID
+	Queued     bool
+	Item       bool // it can be sent only in a digest
+	Billed     bool // it is sent, or a report has proven an attempt
+	Follower   bool // it shares the fallback of another device's job
+	AtMostOnce bool
 }
 
 var (
@@ -114,7 +115,7 @@ var (
 	replayedJobsSQL = register(`
 select n.id, o.status is null, n.digest_window_us is not null,
        o.status is not distinct from {sent} or exists (select from @notification_attempts a where a.id = n.id and ` + provenAttemptSQL + ` offset 0),
-       n.fallback_id is null and n.shared_fallbacks is not null
+       n.fallback_id is null and n.shared_fallbacks is not null, n.on_ambiguous & {park} > 0
   from @notifications n left join lateral (select o.status from @notification_outcomes o where o.id = n.id for update) o on true
  where n.id = any($1::uuid[])`)
 )
@@ -126,6 +127,8 @@ func (s *Store) LockReplayedJobs(ctx context.Context, tx Querier, ids []uuid.UUI
 	}
 	return collect(ctx, tx, s.sql(replayedJobsSQL), []any{uuids(ids)}, pgx.RowToStructByPos[ReplayedJob])
 }
+
+const lostOutcome = `'the job was dead-lettered after the backup, and may have been sent'`
 
 var (
 	// A job without a known time counts as sent when it was due. See settleSQL for the status condition.
@@ -148,6 +151,25 @@ with given as materialized (
 		},
 	}.ctes())
 
+	// A later redrive outranks the event. The attempt puts the job in doubt, so that a report can still settle it.
+	replayUnknownSQL = register(`
+with given as materialized (
+    select x.id, least(x.at, statement_timestamp()) as at from unnest($1::uuid[], $2::timestamptz[]) x (id, at)
+), {end}, attempt as (
+    insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, worker, effect)
+    select id, redrive_count, attempt_count, finished_at, finished_at, 'ambiguous', `+lostOutcome+`, 'replay', 'unknown' from gone
+    on conflict (id, redrive_count, number) do update set effect = excluded.effect
+)
+select id from gone`, "{end}", ending{
+		rows: `using given g where q.id = any(array[g.id]) and q.cancel_reason is null and coalesce(q.last_redriven_at < g.at, true)`,
+		set: outcomeValues{
+			"status": `{dead_lettered}`, "reason": `'ambiguous'`, "last_error": lostOutcome, "error_code": ``,
+			"attempt_count": `least(q.attempt_count - q.status + 1, q.max_attempts)::smallint`,
+			"finished_at":   `g.at`, "first_attempt_at": `coalesce(q.first_attempt_at, g.at)`,
+		},
+		freeSlot: slotIsBooked, eventIf: recordsEventsSQL, skipExistingEvent: true,
+	}.ctes())
+
 	billReplayedSQL = register(`
 with gone as materialized (
     select n.id, n.tenant, n.channel, (select o.finished_at from @notification_outcomes o where o.id = n.id) as sent_at
@@ -155,7 +177,7 @@ with gone as materialized (
 ), billed as (` + countUsageSQL(`(sent_at at time zone 'UTC')::date`) + `), finished as (` + noteFinishedSQL + `)
 select count(*) from gone`)
 
-	// Does for sent fallbacks what decide_fallbacks did when they started, and returns their unfinished primaries.
+	// Does for replayed fallbacks what decide_fallbacks did when they started, and returns their unfinished primaries.
 	replayFallbacksSQL = register(`
 with pairs as materialized (
     select distinct unnest(coalesce(n.shared_primaries, array[n.fallback_for]) || n.id) as id
@@ -175,29 +197,40 @@ select count(*) from gone`, "{end}", ending{
 
 // ReplaySent makes jobs SENT and counts their usage. They must be locked, and not Billed.
 func (s *Store) ReplaySent(ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time) error {
+	_, err := s.replayCalls(ctx, tx, ids, at, replaySentSQL, billReplayedSQL)
+	return err
+}
+
+// ReplayUnknown dead-letters unfinished jobs as ambiguous, and returns those that it changed. They must be locked.
+func (s *Store) ReplayUnknown(ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time) ([]uuid.UUID, error) {
+	return s.replayCalls(ctx, tx, ids, at, replayUnknownSQL)
+}
+
+// replayCalls ends jobs that have reached a provider, and settles their fallbacks and primaries.
+func (s *Store) replayCalls(ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time, end statement, then ...statement) ([]uuid.UUID, error) {
 	if len(ids) == 0 {
-		return nil
+		return nil, nil
 	}
 	times := column(ids, func(id *uuid.UUID) pgtype.Timestamptz { return optionalTime(at[*id]) })
-	sent, err := collect(ctx, tx, s.sql(replaySentSQL), []any{uuids(ids), times}, pgx.RowTo[uuid.UUID])
+	ended, err := collect(ctx, tx, s.sql(end), []any{uuids(ids), times}, pgx.RowTo[uuid.UUID])
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, st := range []statement{billReplayedSQL, fanOutRecordedSQL} {
-		if _, err := tx.Exec(ctx, s.sql(st), uuids(sent)); err != nil {
-			return err
+	for _, st := range append(then, fanOutRecordedSQL) {
+		if _, err := tx.Exec(ctx, s.sql(st), uuids(ended)); err != nil {
+			return nil, err
 		}
 	}
-	primaries, err := collect(ctx, tx, s.sql(replayFallbacksSQL), []any{uuids(sent)}, pgx.RowTo[uuid.UUID])
+	primaries, err := collect(ctx, tx, s.sql(replayFallbacksSQL), []any{uuids(ended)}, pgx.RowTo[uuid.UUID])
 	if err == nil && len(primaries) > 0 {
 		if _, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(primaries), "fallback_started"); err == nil {
 			err = s.EndLostClaims(ctx, tx, primaries)
 		}
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return s.SettleFallbacksOf(ctx, tx, append(sent, primaries...)...)
+	return ended, s.SettleFallbacksOf(ctx, tx, append(ended, primaries...)...)
 }
 
 // EndLostClaims completes the cancellation of claimed jobs. After a restore, no worker holds those claims.

@@ -113,10 +113,11 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 	return []uuid.UUID{oldest.Item}
 }
 
-// Restore ends items as parts of the digest id, and stores that digest unless it exists.
-func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, b store.DigestBucket, ids []uuid.UUID) error {
+// Restore ends items as parts of the digest id, and stores that digest unless it exists. With onlyAtMostOnce, it leaves the items of
+// any other digest waiting.
+func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, b store.DigestBucket, ids []uuid.UUID, onlyAtMostOnce bool) error {
 	items, err := s.LockDigestItems(ctx, tx, ids)
-	if err != nil || len(items) == 0 {
+	if err != nil || len(items) == 0 || onlyAtMostOnce && !newJob(b, items).Park {
 		return err
 	}
 	stored, err := s.LockReplayedJobs(ctx, tx, []uuid.UUID{id})

@@ -12,6 +12,7 @@ type ReplayCounts struct {
 type ReplayedHistory struct {
 	Sent         ReplayCounts `json:"sent"`
 	Cancelled    ReplayCounts `json:"cancelled"`
+	DeadLettered ReplayCounts `json:"deadLettered" doc:"Jobs that may have been sent, and must not be retried"`
 	Suppressions ReplayCounts `json:"suppressions"`
 	Preferences  ReplayCounts `json:"preferences"`
 	Erasures     ReplayCounts `json:"erasures"`

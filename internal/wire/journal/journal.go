@@ -27,6 +27,7 @@ const (
 	SuppressionRemoved = "suppression.removed"
 	RequestFinished    = "request.finished"
 	Sent               = "notification.sent"
+	DeadLettered       = "notification.dead_lettered"
 )
 
 // Event has the members of all those topics. A key in a vendor's log becomes a Sent event, which may lack its ID and time.
@@ -63,7 +64,9 @@ type Event struct {
 }
 
 // AboutJob reports whether e says how a job ended.
-func (e *Event) AboutJob() bool { return e.Type == Sent || e.Type == RequestFinished }
+func (e *Event) AboutJob() bool {
+	return e.Type == Sent || e.Type == DeadLettered || e.Type == RequestFinished
+}
 
 // Hashes returns all of e's keyed hashes.
 func (e *Event) Hashes() []string {
@@ -213,7 +216,9 @@ func (h *History) addEvent(body []byte) error {
 	case "":
 		if kind.JobID != "" && kind.Status == "SENT" {
 			e.Type = Sent
-		} else if kind.JobID != "" && kind.AttemptCount != nil && kind.Status != "FAILED" && kind.Status != "DEAD_LETTERED" {
+		} else if kind.JobID != "" && kind.Status == "DEAD_LETTERED" {
+			e.Type = DeadLettered
+		} else if kind.JobID != "" && kind.AttemptCount != nil && kind.Status != "FAILED" {
 			return errors.New("must have the status SENT, FAILED or DEAD_LETTERED in each job's event")
 		}
 	case SuppressionChanged, PreferenceChanged, RecipientErased, TenantPurged:
@@ -223,7 +228,7 @@ func (h *History) addEvent(body []byte) error {
 	}
 	var complete bool
 	switch e.Type {
-	case Sent:
+	case Sent, DeadLettered:
 		complete = e.JobID != uuid.Nil
 	case RequestFinished:
 		complete = e.JobID != uuid.Nil && e.DecidedBy != uuid.Nil && e.Outcome != ""
