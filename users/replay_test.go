@@ -279,3 +279,77 @@ func TestReplayPurgesNoTenantThatHasReturned(t *testing.T) {
 	a.put(person("ann"))
 	require.Equal(t, counts{Unchanged: 2, Failed: 1}, replayTwice(t, root, events).Purges)
 }
+
+func TestReplayUsesOnlyTodaysSendsOfABudget(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	require.NoError(t, root.SetBudget(t.Context(), email, notifyq.Budget{Daily: 3}, op))
+	require.NoError(t, root.Policies().Set(t.Context(), "code", notifyq.Policy{ExpireAfter: time.Hour}, op))
+	var log strings.Builder
+	for days := range 3 {
+		stale := a.queueMail("ann", "", notifyq.Notification{Category: "code"})
+		log.WriteString(time.Now().UTC().AddDate(0, 0, -days).Format(time.RFC3339) + "," + stale.ID.String() + "\n")
+		a.queueMail("bob", "", notifyq.Notification{Priority: notifyq.PriorityHigh})
+	}
+	require.NoError(t, notifyqtest.Advance(t.Context(), a.pool, a.db.Schema, 72*time.Hour))
+	r, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: strings.NewReader(log.String())})
+	require.NoError(t, err)
+	require.Equal(t, counts{Applied: 3}, r.Sent)
+	require.Equal(t, []string{"bob@x.test ", "bob@x.test "}, a.run(0))
+}
+
+func TestReplayLeavesExpiredItemsOutOfADigest(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	require.NoError(t, root.Policies().Set(t.Context(), "code", notifyq.Policy{ExpireAfter: time.Minute}, op))
+	item := notifyq.Notification{Category: "code", Digest: &notifyq.Digest{Window: time.Hour}}
+	lasting := item
+	lasting.ExpiresAt = time.Now().Add(24 * time.Hour)
+	first, stale, _ := a.queueMail("ann", "1", lasting), a.queueMail("ann", "2", item), a.queueMail("ann", "3", lasting)
+	require.NoError(t, notifyqtest.Advance(t.Context(), a.pool, a.db.Schema, 2*time.Hour))
+	restore := a.backUp()
+	require.Len(t, a.run(0), 1)
+	key := a.job(first.ID).DigestID
+	restore()
+	_, err := root.Replay(t.Context(), notifyq.ReplayParams{VendorLog: strings.NewReader(key.String())})
+	require.NoError(t, err)
+	require.Empty(t, a.run(0))
+	require.Equal(t, notifyq.ReasonExpired, a.job(stale.ID).Reason)
+}
+
+func TestReplayOfOlderEventsStoresNoErasedName(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	a.put(person("gone-1", "gone-1@x.test"), person("gone-2", "gone-2@x.test"))
+	job := a.queueMail("gone-4", "", notifyq.Notification{Delay: time.Hour})
+	a.notify(news("n", "gone-1", "gone-2"))
+	before := a.backUp()
+	a.run(0)
+	a.put(person("gone-2", "gone-moved@x.test"), person("gone-3", "gone-3@x.test"))
+	ids, named := []string{"gone-1", "gone-2", "gone-3"}, notifyq.Operation{Actor: "test", Reason: "asked by gone-4@x.test"}
+	for _, id := range ids {
+		a.prefer(id, email, false)
+	}
+	_, err := root.RecordReports(t.Context(), []notifyq.Report{{Provider: "p", Kind: notifyq.ReportComplained, Channel: email, Address: "gone-4@x.test"}})
+	require.NoError(t, err)
+	_, err = root.Cancel(t.Context(), job.ID, named)
+	require.NoError(t, err)
+	a.run(0)
+	events := a.received()
+	a.put(person("gone-3", "gone-last@x.test"))
+	for _, id := range ids {
+		_, err = a.Erase(t.Context(), id, op)
+		require.NoError(t, err)
+	}
+	_, err = root.Erase(t.Context(), notifyq.EraseParams{Recipient: "gone-4@x.test", Operation: named})
+	require.NoError(t, err)
+	erasures := a.received()
+	require.NotContains(t, erasures, "gone-")
+	for i, restore := range []func(){a.backUp(), before} {
+		restore()
+		replayTwice(t, root, events+erasures)
+		tables, err := a.db.TablesWith(t.Context(), "gone-")
+		require.NoError(t, err)
+		require.Empty(t, tables, "backup %d", i)
+	}
+}

@@ -248,7 +248,7 @@ type WaitingItem struct {
 
 var waitingItemsSQL = register(`
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
-       {address} || ' ' || `+endpointSQL+`, coalesce(n.group_name, ''), n.scheduled_at, n.expires_at
+       {address} || ' ' || `+endpointSQL+`, coalesce(n.group_name, ''), n.scheduled_at, `+expirySQL+`
   from @notifications n cross join lateral (select n.channel) b
  where n.digest_window_us is not null and n.digest_id is null
    and exists (select from @notification_queue q where q.id = n.id and q.cancel_reason is null offset 0)
