@@ -158,6 +158,7 @@ func generate(seed uint64) script {
 	}
 	g.addAllowed()
 	g.addExpiries()
+	g.addBackup()
 	return g.script
 }
 

@@ -52,6 +52,7 @@ type runner struct {
 	sends         map[string]step         // by key
 	fleet         *fleet                  // nil between runs
 	purged        string                  // a tenant that the ledger has forgotten
+	backup        []string                // the rows of each table
 
 	// These require mu.
 	draining bool // providers accept everything
@@ -96,7 +97,10 @@ func (r *runner) play(ctx context.Context, s script) ([]violation, error) {
 	if err := r.drain(ctx); err != nil {
 		return nil, fmt.Errorf("drain: %w", err)
 	}
-	return r.check(ctx)
+	if found, err := r.check(ctx); err != nil || len(found) > 0 || r.backup == nil {
+		return found, err
+	}
+	return r.checkRestore(ctx)
 }
 
 func (r *runner) do(ctx context.Context, s step) error {

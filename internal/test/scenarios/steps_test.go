@@ -26,6 +26,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"block":   (*runner).block,
 	"crash":   (*runner).crash,
 	"advance": (*runner).advance,
+	"backup":  (*runner).backUp,
 
 	"cancel":        (*runner).cancel,
 	"cancel-by-key": (*runner).cancelByKey,
