@@ -233,11 +233,12 @@ select b.item
  cross join lateral (
      select from ((select * from @notifications n where n.user_id = b.user_id and n.tenant = b.tenant and n.id > b.item offset 0)
                   union all
-                  (select * from @notifications n where `+jobsFor("b.user_id", "b.tenant").older("n", "b.item")+`
-                    order by `+jobsFor("b.user_id", "b.tenant").newestFirst("n")+` limit 200)) n
+                  (select * from @notifications n where {older}
+                    order by {order} limit 200)) n
       where n.digest_size > 0 and n.moved_at is not null and n.channel = b.channel and coalesce(n.category, '') = b.category
         and coalesce(n.digest_key, '') = b.digest_key and n.scheduled_at > (select i.created_at from @notifications i where i.id = b.item)
-      limit 1) moved`, digestBucketColumns.parts(1)...)
+      limit 1) moved`, append(digestBucketColumns.parts(1),
+	"{older}", jobsFor("b.user_id", "b.tenant").older("n", "b.item"), "{order}", jobsFor("b.user_id", "b.tenant").newestFirst("n"))...)
 
 // SplitBuckets returns the Item of each user's bucket that missed a digest because of a change of address. That digest was
 // built after the item was created, and has moved.
