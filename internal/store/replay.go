@@ -128,7 +128,7 @@ func (s *Store) LockReplayedJobs(ctx context.Context, tx Querier, ids []uuid.UUI
 	return collect(ctx, tx, s.sql(replayedJobsSQL), []any{uuids(ids)}, pgx.RowToStructByPos[ReplayedJob])
 }
 
-const lostOutcome = `'the job was dead-lettered after the backup, and may have been sent'`
+const lostOutcomeSQL = `'the job was dead-lettered after the backup, and may have been sent'`
 
 var (
 	// A job without a known time counts as sent when it was due. See settleSQL for the status condition.
@@ -157,13 +157,13 @@ with given as materialized (
     select x.id, least(x.at, statement_timestamp()) as at from unnest($1::uuid[], $2::timestamptz[]) x (id, at)
 ), {end}, attempt as (
     insert into @notification_attempts (id, redrive_count, number, started_at, ended_at, class, error, worker, effect)
-    select id, redrive_count, attempt_count, finished_at, finished_at, 'ambiguous', `+lostOutcome+`, 'replay', 'unknown' from gone
+    select id, redrive_count, attempt_count, finished_at, finished_at, 'ambiguous', `+lostOutcomeSQL+`, 'replay', 'unknown' from gone
     on conflict (id, redrive_count, number) do update set effect = excluded.effect
 )
 select id from gone`, "{end}", ending{
 		rows: `using given g where q.id = any(array[g.id]) and q.cancel_reason is null and coalesce(q.last_redriven_at < g.at, true)`,
 		set: outcomeValues{
-			"status": `{dead_lettered}`, "reason": `'ambiguous'`, "last_error": lostOutcome, "error_code": ``,
+			"status": `{dead_lettered}`, "reason": `'ambiguous'`, "last_error": lostOutcomeSQL, "error_code": ``,
 			"attempt_count": `least(q.attempt_count - q.status + 1, q.max_attempts)::smallint`,
 			"finished_at":   `g.at`, "first_attempt_at": `coalesce(q.first_attempt_at, g.at)`,
 		},

@@ -216,7 +216,7 @@ func noCallAfterWithdrawal(l *ledger, fail failFunc) {
 // forbids returns why the job must not be sent or built into a digest between the start of a run and t, or "".
 func (r *run) forbids(j *job, t time.Time) string {
 	switch {
-	case !j.ExpiresAt.IsZero() && j.ExpiresAt.Before(r.start.at) && (j.DigestSize > 0 || j.has("expires")): // a policy may have come later
+	case !j.ExpiresAt.IsZero() && j.ExpiresAt.Before(r.start.at) && j.hasOwnExpiry(): // a policy may have come later
 		return "has expired"
 	case r.always(func(s settings) bool { return s.stale(j, r.start.at) }):
 		return "is past its policy's expiry"

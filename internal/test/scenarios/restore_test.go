@@ -17,9 +17,9 @@ import (
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
-// addBackup takes a backup in some scripts. A purge would delete the events that a receiver already has.
+// addBackup takes a backup in most scripts. A purge would delete the events that a receiver already has.
 func (g *generator) addBackup() {
-	if g.IntN(3) == 0 && !slices.ContainsFunc(g.script, func(s step) bool { return s.verb == "purge" }) {
+	if g.IntN(3) > 0 && !slices.ContainsFunc(g.script, func(s step) bool { return s.verb == "purge" }) {
 		g.script = slices.Insert(g.script, len(g.script)-g.IntN(len(g.script)*2/3+1), newStep("backup"))
 	}
 }
