@@ -63,7 +63,6 @@ var settingSteps = []feature{
 	func(g *generator) string { return "senders tenant=" + g.pick(tenants...) },
 	func(g *generator) string { return "rate tenant=" + g.pick(tenants...) },
 	(*generator).defaults,
-	func(g *generator) string { return "budget channel=" + g.pick(channels...) + g.size() },
 	func(g *generator) string {
 		return "backlog tenant=" + g.pick(tenants...) + g.pick(" max=4", " max=8", " max=6 reserve=3")
 	},
@@ -158,8 +157,21 @@ func generate(seed uint64) script {
 	}
 	g.addAllowed()
 	g.addExpiries()
+	g.addBudget()
 	g.addBackup()
 	return g.script
+}
+
+// addBudget sets a budget at any point of some scripts, and may remove it later.
+func (g *generator) addBudget() {
+	if g.IntN(4) > 0 {
+		return
+	}
+	budget, from := newStep("budget channel=%s%s", g.pick(channels...), g.size()), 1+g.IntN(len(g.script)/2)
+	if until := from + g.IntN(len(g.script)); until < len(g.script) {
+		g.script = slices.Insert(g.script, until, inverse(budget))
+	}
+	g.script = slices.Insert(g.script, from, budget)
 }
 
 func (g *generator) add(lines string) { g.script = append(g.script, parseScript(lines)...) }

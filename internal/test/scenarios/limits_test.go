@@ -149,7 +149,9 @@ func periodsHold(l *ledger, fail failFunc, limitOf func(settings, *call) step, s
 		})
 		used := filter(counted, func(e *call) bool {
 			admitted := l.runs[e.start.run].always(func(s settings) bool { return quota(s).has("max") })
-			return e.acknowledged() && (admitted || e.start.run < c.start.run) || e.unknown() && admitted && !e.job.dropped()
+			// A new budget learns of earlier jobs without a tenant from the per-minute counts, which these workers do not write.
+			billed := e.start.run < c.start.run && e.Tenant != ""
+			return e.acknowledged() && (admitted || billed) || e.unknown() && admitted && !e.job.dropped()
 		})
 		holdsUnit := l.lostClaim(c.job) || slices.ContainsFunc(counted, func(e *call) bool { return e.job == c.job && e.unknown() })
 		if !holdsUnit && l.runs[c.start.run].always(func(s settings) bool { return quota(s).has("max") && exceeds(quota(s), c, used) }) {
