@@ -24,7 +24,13 @@ import (
 	"github.com/notifyq/notifyq/users"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	dbtest.ExcludeOnCitus(map[string][]string{
+		"transaction settings do not reach the nodes":                     {"TestStreamsUseTheirOwnContextsUnderRowLevelSecurity"},
+		"a node takes its snapshot when the transaction first reaches it": {"TestRetractAndNotifyTakeTurns"},
+	})
+	dbtest.Main(m)
+}
 
 const (
 	email, sms, push = notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush

@@ -275,8 +275,8 @@ type Name struct {
 
 // No index has the hashes, so this reads whole tables. chr(10) stands for all tenants.
 var namesSQL = register(`
-with pairs (address, user_id, tenant, since) as (
-    select n.recipient collate "C", n.user_id collate "C", n.tenant, greatest(n.created_at, n.moved_at) from @notifications n
+with pairs as (
+    select n.recipient collate "C" as address, n.user_id collate "C" as user_id, n.tenant, greatest(n.created_at, n.moved_at) as since from @notifications n
     union all select k.canonical, null, k.tenant, k.registered_at from @user_contacts k
     union all select s.address, null, s.tenant, s.created_at from @suppressions s
     union all select r.address, null, r.tenant, r.received_at from @delivery_reports r

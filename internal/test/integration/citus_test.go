@@ -13,8 +13,9 @@ var notOnCitus = map[string][]string{
 	"workers use heartbeats instead of session locks": {
 		"TestWorkerLivenessUsesASessionLock", "TestHealthDatesFrozenAndKilledWorkers", "TestIdleWorkerSendsHeartbeatsWithoutWriting",
 	},
-	"DateStyle must be ISO":               {"TestSystemAllTransactionTypesBehaveTheSame"},
-	"errors do not name their constraint": {"TestErrorsAndLogsContainNoPersonalData", "TestErrorsAndLogsContainNoEventContent"},
+	"the coordinator has no row estimates": {"TestHealthRemindsOfALargeHistoryWithoutRetention"},
+	"DateStyle must be ISO":                {"TestSystemAllTransactionTypesBehaveTheSame"},
+	"errors do not name their constraint":  {"TestErrorsAndLogsContainNoPersonalData", "TestErrorsAndLogsContainNoEventContent"},
 	"the ctid fast path is off": {
 		"TestRecordFindsRowsThatMovedSinceTheClaim", "TestRecordFallsBackToIDForWrongOrMissingCTID",
 		"TestRecordByCTIDIsFencedByTheToken", "TestRecordReportsAFailureOfItsSecondStatement",

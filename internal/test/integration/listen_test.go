@@ -253,7 +253,7 @@ func TestJobScheduledDuringListenerOutageIsFoundOnReconnect(t *testing.T) {
 	for outages := 1; outages <= 3; outages++ {
 		listener := b.awaitListener(name)
 		id := there.scheduleQuietly()
-		require.True(t, one[bool](b, `select pg_terminate_backend($1, $2)`, listener, patience.Milliseconds()))
+		require.True(t, one[bool](b, `select pg_terminate_backend($1::int, $2::bigint)`, listener, patience.Milliseconds()))
 		b.await(id, notifyq.StatusSent)
 		// Listening can still be true of the terminated session.
 		require.Eventually(t, func() bool { return len(b.logs.matching("listener.back", nil)) == outages }, patience, poll)

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -61,7 +62,8 @@ func TestHealthRemindsOfALargeHistoryWithoutRetention(t *testing.T) {
 func TestAuditRetentionNeedsItsGrantAndKeepsWhatIsStillRead(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	b.exec(`insert into @operations (at, what, actor, reason) select now() - interval '31 days', 'erase', 'ann', 'old' from generate_series(1, 1500)`)
+	b.exec(`insert into @operations (id, at, what, actor, reason) overriding system value
+		select i, now() - interval '31 days', 'erase', 'ann', 'old' from generate_series(1, 1500) i`) // the first release numbered them
 	b.exec(`insert into @channel_states (channel, paused_at) values ('SMS', now())`)
 	b.exec(`insert into @operations (id, at, what, channel, actor, reason, paced_until) overriding system value
 		select (extract(epoch from at) * 1000000)::bigint << 11, at, what, channel, actor, reason, paced_until
@@ -76,7 +78,13 @@ func TestAuditRetentionNeedsItsGrantAndKeepsWhatIsStillRead(t *testing.T) {
 	role := "audit_" + b.Schema
 	grants, err := migrate.Grants(b.Schema, role)
 	require.NoError(t, err)
-	b.exec(`create role ` + role + ` login; ` + grants)
+	grant := func(statements string) {
+		for sql := range strings.Lines(statements) { // Citus needs each one alone, and on the coordinator
+			_, err := b.Pool.Exec(t.Context(), sql)
+			require.NoError(t, err)
+		}
+	}
+	grant("create role " + role + " login\n" + grants)
 	t.Cleanup(func() {
 		_, err := b.Pool.Exec(context.WithoutCancel(t.Context()), `drop owned by `+role+`; drop role `+role)
 		require.NoError(t, err)
@@ -97,7 +105,7 @@ func TestAuditRetentionNeedsItsGrantAndKeepsWhatIsStillRead(t *testing.T) {
 	defer stop()
 	require.ErrorContains(t, run(ctx), "grant delete on")
 
-	b.exec(`grant delete on @operations to ` + role)
+	grant("grant delete on " + b.Schema + ".operations to " + role)
 	done := make(chan error, 1)
 	go func() { done <- run(ctx) }()
 	require.EqualValues(t, 1501, b.logs.await(t, "housekeeping.pruned").attrs["rows"])
