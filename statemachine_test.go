@@ -206,7 +206,8 @@ var operatorOperations = []jobOperation{
 }
 
 var replayOperations = []jobOperation{
-	{"Replay of a send", "", replayOutcome("sent")}, {"Replay of a cancellation", "", replayOutcome("cancelled")},
+	{"Replay of a send", "", replayOutcome("sent")},
+	{"Replay of a cancellation", "", replayOutcome("cancelled")},
 	{"Replay of a dead letter", "", replayOutcome(`unknown","reason":"ambiguous`)},
 }
 

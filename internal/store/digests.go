@@ -352,10 +352,7 @@ func (s *Store) InsertDigests(ctx context.Context, tx Querier, digests []*NewDig
 	return s.placeDigests(ctx, tx, slices.DeleteFunc(digests, func(d *NewDigest) bool { return d.ID == uuid.Nil }))
 }
 
-// FirstIDAt returns the part of an ID that holds its creation time.
-func FirstIDAt(t time.Time) uuid.UUID { return firstIDAt(t) }
-
-// Each tail is a whole ID here. Filters by creation time read IDs, so created_at is the time in the ID; see firstIDAt.
+// Each tail is a whole ID here. Filters by creation time read IDs, so created_at is the time in the ID; see FirstIDAt.
 // scheduled_at is when the digest was built.
 var insertWithIDsSQL = registerInsert(gatedJobColumns, "false", "null", "{id}", "i.tail::uuid", "{created_at}", `
            least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000

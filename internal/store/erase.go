@@ -164,7 +164,7 @@ func (e *Erasure) text(s *Store, sql, after string) string {
 	}
 	filters := ` and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)`
 	if !e.Before.IsZero() {
-		filters += ` and (x.id < '` + firstIDAt(e.Before).String() + `') is true`
+		filters += ` and (x.id < '` + FirstIDAt(e.Before).String() + `') is true`
 	}
 	return s.expand(sql, "{jobs}", w.table+" x where "+w.newer("x", after)+filters, "{order}", w.order("x"))
 }

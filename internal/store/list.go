@@ -144,21 +144,21 @@ func (e ErrorFilter) like() string {
 // creation time, so a period needs no index of its own.
 type Period struct{ Since, Until time.Time }
 
-func (p Period) start() uuid.UUID { return firstIDAt(p.Since) }
+func (p Period) start() uuid.UUID { return FirstIDAt(p.Since) }
 
 func (p Period) end() uuid.UUID {
 	if p.Until.IsZero() {
 		return uuid.Max
 	}
-	return firstIDAt(p.Until)
+	return FirstIDAt(p.Until)
 }
 
 func (p Period) contains(id uuid.UUID) bool { return !isOlder(id, p.start()) && isOlder(id, p.end()) }
 
 func isOlder(a, b uuid.UUID) bool { return bytes.Compare(a[:], b[:]) < 0 }
 
-// firstIDAt returns a lower bound for the IDs created from t on; see insertTemplate.
-func firstIDAt(t time.Time) (id uuid.UUID) {
+// FirstIDAt returns a lower bound for the IDs created from t on; see insertTemplate.
+func FirstIDAt(t time.Time) (id uuid.UUID) {
 	if us := t.Add(time.Microsecond - 1).UnixMicro(); us > 0 {
 		binary.BigEndian.PutUint64(id[:], uint64(us/1000)<<16|uint64(0x7000+us%1000*4096/1000))
 	}

@@ -151,7 +151,7 @@ with given as materialized (
 		},
 	}.ctes())
 
-	// A later redrive outranks the event. The attempt puts the job in doubt, so that a report can still settle it.
+	// A later redrive outranks the event. The attempt makes the outcome unknown, so that a report can still settle it.
 	replayUnknownSQL = register(`
 with given as materialized (
     select x.id, least(x.at, statement_timestamp()) as at from unnest($1::uuid[], $2::timestamptz[]) x (id, at)

@@ -91,7 +91,7 @@ func (r *Restorer) Take(id uuid.UUID, named []uuid.UUID) (b store.DigestBucket, 
 	return b, items
 }
 
-// infer returns the items that a digest must have had. It leaves out an item in doubt, because a duplicate is better than a loss.
+// infer returns the items that a digest must have had. It leaves out an uncertain item, because a duplicate is better than a loss.
 func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 	var due, unpaused []uuid.UUID
 	at, size := store.TimeOf(id), sizeOf(id)
