@@ -198,7 +198,7 @@ func TestAnAppSendsOnlyToAllowedRecipients(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- app.Run(ctx) }()
-	defer func() { stop(); <-ended }()
+	defer func() { stop(); require.NoError(t, <-ended) }()
 	require.Eventually(t, func() bool {
 		page, _ := app.Queue.List(ctx, notifyq.ListParams{})
 		return slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User == "ann" && j.Status == notifyq.StatusSent }) &&
