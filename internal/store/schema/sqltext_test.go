@@ -34,7 +34,7 @@ var joined = map[string]struct {
 	"internal/store/failures.go":            {1, walks},
 	"internal/store/requests.go":            {1, "constants"},
 	"internal/store/budgets.go":             {2, "constants"},
-	"internal/store/replay.go":              {1, "constants"},
+	"internal/store/replay.go":              {2, "constants"},
 	"internal/store/settle.go":              {1, "constants"},
 	"internal/store/processes.go":           {1, "constants"},
 	"internal/store/tenant_limits.go":       {1, "constants"},
