@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -35,8 +36,8 @@ type Attachment struct {
 }
 
 var (
-	mediaTypeForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]{0,126}/[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]{0,126}$`)
-	contentIDForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,99}$`)
+	mediaTypeForm = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]{0,126}/[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]{0,126}$`)
+	contentIDForm = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,99}$`)
 	dataURLPrefix = regexp.MustCompile(`^data:[^,]*;base64,`)
 )
 

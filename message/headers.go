@@ -2,9 +2,9 @@ package message
 
 import (
 	"net/textproto"
-	"regexp"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -15,7 +15,7 @@ const (
 	maxHeaderBytes = 900
 )
 
-var headerName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9-]{0,59}$`)
+var headerName = lazyregexp.New(`^[A-Za-z][A-Za-z0-9-]{0,59}$`)
 
 // reservedHeaders are set by the provider or by mail servers.
 var reservedHeaders = map[string]bool{

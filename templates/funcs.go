@@ -13,6 +13,7 @@ import (
 	"text/template"
 	"unicode/utf8"
 
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
@@ -73,7 +74,7 @@ func linebreaks(value any) any {
 }
 
 // numeral limits the size of a number, because big.Rat expands the exponent.
-var numeral = regexp.MustCompile(`^-?\d{1,400}(\.\d{1,400})?([eE][-+]?\d{1,3})?$`)
+var numeral = lazyregexp.New(`^-?\d{1,400}(\.\d{1,400})?([eE][-+]?\d{1,3})?$`)
 
 // number returns nil unless value is a number.
 func number(value any) *big.Rat {

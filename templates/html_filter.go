@@ -13,6 +13,7 @@ import (
 	"text/template/parse"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 var (
 	usualSchemes  = []string{"http", "https", "mailto", "tel", "sms", "cid", "webcal"}
 	unsafeSchemes = schemes{"javascript", "vbscript", "data", "blob", "file"}
-	validScheme   = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9+.-]{0,63}$`)
+	validScheme   = lazyregexp.New(`^[a-zA-Z][a-zA-Z0-9+.-]{0,63}$`)
 
 	numericColour = regexp.MustCompile(`(?i)\b(?:rgba?|hsla?|hwb|(?:ok)?l(?:ab|ch))\( *` + colourPart + `(?:(?: *[,/] *| +)` + colourPart + `){2,3} *\)`)
 	imageSource   = regexp.MustCompile(`^(\s*)(\S*)([\s\w.]*)$`)

@@ -10,13 +10,14 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 var (
 	validName   = regexp.MustCompile(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
-	validLocale = regexp.MustCompile(`^[\w-]{0,64}$`)
+	validLocale = lazyregexp.New(`^[\w-]{0,64}$`)
 
 	zero          = regexp.MustCompile(`^-?0(\.0+)?([eE]|$)`)
 	smallExponent = regexp.MustCompile(`^-?\d{1,30}(\.\d{1,30})?[eE][-+]?0?[0-2]?\d$`)

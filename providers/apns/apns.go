@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -86,9 +87,9 @@ var _ notifyq.Provider = (*Provider)(nil)
 
 var (
 	idForm    = regexp.MustCompile(`^[A-Z0-9]{10}$`)
-	topicForm = regexp.MustCompile(`^[A-Za-z0-9.-]{1,255}$`)
+	topicForm = lazyregexp.New(`^[A-Za-z0-9.-]{1,255}$`)
 	// deviceForm allows any length, as Apple does.
-	deviceForm = regexp.MustCompile(`^[0-9a-fA-F]{16,200}$`)
+	deviceForm = lazyregexp.New(`^[0-9a-fA-F]{16,200}$`)
 )
 
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/oauth2/jwt"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/providers/internal/credentials"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
@@ -36,7 +36,7 @@ type account struct {
 	TokenURI     string `json:"token_uri"`
 }
 
-var projectForm = regexp.MustCompile(`^[a-z0-9.:-]{1,64}$`)
+var projectForm = lazyregexp.New(`^[a-z0-9.:-]{1,64}$`)
 
 // unfold replaces line breaks with spaces, because a shell may have expanded the \n in the key, which JSON forbids.
 var unfold = strings.NewReplacer("\r", " ", "\n", " ")

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/http"
-	"regexp"
 
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -31,7 +31,7 @@ func statusError(r vendorapi.Refusal) error {
 	return &StatusError{Status: r.Status, Code: r.Code, Words: r.Message}
 }
 
-var codeForm = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
+var codeForm = lazyregexp.New(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
 
 // read extracts the message ID and error code from a JSON response. Both are optional.
 func read(_ http.Header, body []byte) (id, code string) {

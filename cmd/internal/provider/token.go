@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
@@ -92,7 +92,7 @@ func (t *tokens) request(ctx context.Context) (*oauth2.Token, error) {
 	return token, err
 }
 
-var tokenErrorCode = regexp.MustCompile(`^[a-z_]{1,64}$`)
+var tokenErrorCode = lazyregexp.New(`^[a-z_]{1,64}$`)
 
 // tokenError classifies a failed token request. It drops the original error, which may quote the URL and the
 // response.

@@ -3,11 +3,12 @@ package settings
 import (
 	"errors"
 	"net/url"
-	"regexp"
 	"slices"
+
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 )
 
-var hostsForm = regexp.MustCompile(`^[\w.-]{1,253}(, ?[\w.-]{1,253})*$`)
+var hostsForm = lazyregexp.New(`^[\w.-]{1,253}(, ?[\w.-]{1,253})*$`)
 
 func proxyRows(s *Settings) []setting {
 	return group(

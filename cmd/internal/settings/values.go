@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/postgres/dsn"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -167,7 +168,7 @@ func level(into *slog.Level) value {
 	}, func() string { return strings.ToLower(into.String()) }}
 }
 
-var hostForm = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?$`)
+var hostForm = lazyregexp.New(`^[A-Za-z0-9_]([A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?$`)
 
 func host(into *string) value {
 	return value{"an IP address or a host name", func(given string) error {
@@ -200,7 +201,7 @@ func schemaName(into *string) value {
 }
 
 // roleForm rejects names that PostgreSQL accepts but that are probably mistakes.
-var roleForm = regexp.MustCompile(`\A[A-Za-z0-9_.@$ -]{1,63}\z`)
+var roleForm = lazyregexp.New(`\A[A-Za-z0-9_.@$ -]{1,63}\z`)
 
 // role parses an unquoted PostgreSQL role name.
 func role(into *string) value {
@@ -227,7 +228,7 @@ func apiKeys(into *[]auth.Key) value {
 	}, func() string { return count(len(*into)) }}
 }
 
-var channelForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,63}$`)
+var channelForm = lazyregexp.New(`^[A-Za-z][A-Za-z0-9_.-]{0,63}$`)
 
 // maxChannels bounds a worker's channels. It is far above typical use.
 const maxChannels = 100
@@ -311,9 +312,9 @@ func tokenURL(into *string) value {
 }
 
 var (
-	clientIDForm   = regexp.MustCompile(`^[A-Za-z0-9._~:@/-]{1,255}$`)
-	credentialForm = regexp.MustCompile(`^[!-~]{16,}$`) // credentials are generated, so a short one is a mistake
-	scopesForm     = regexp.MustCompile(`^[A-Za-z0-9._~:/-]+( [A-Za-z0-9._~:/-]+)*$`)
+	clientIDForm   = lazyregexp.New(`^[A-Za-z0-9._~:@/-]{1,255}$`)
+	credentialForm = lazyregexp.New(`^[!-~]{16,}$`) // credentials are generated, so a short one is a mistake
+	scopesForm     = lazyregexp.New(`^[A-Za-z0-9._~:/-]+( [A-Za-z0-9._~:/-]+)*$`)
 )
 
 func clientID(into *string) value {
@@ -327,7 +328,7 @@ func credential(into *string) value {
 func scopes(into *string) value { return text(into, "space-separated names or URLs", scopesForm) }
 
 // text accepts strings that match allowed. form describes the pattern.
-func text(into *string, form string, allowed *regexp.Regexp) value {
+func text(into *string, form string, allowed lazyregexp.Regexp) value {
 	return value{form, func(given string) error {
 		if !allowed.MatchString(given) {
 			return errors.New("must be " + form)

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/providers/apns"
 	"github.com/notifyq/notifyq/providers/fcm"
@@ -335,7 +336,7 @@ func (set Values) amazon() func(context.Context) (id, secret, session string, er
 
 var (
 	visibleForm    = regexp.MustCompile(`^[!-~]+$`)
-	identifierForm = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
+	identifierForm = lazyregexp.New(`^[A-Za-z0-9_-]{1,64}$`)
 )
 
 func visible(value string) error {

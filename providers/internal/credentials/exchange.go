@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"sync"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
@@ -82,4 +82,4 @@ func (e *Exchange) Failure(code string) error {
 	return notifyq.Misconfigured(err)
 }
 
-var codeForm = regexp.MustCompile(`^[A-Za-z_]{1,64}$`)
+var codeForm = lazyregexp.New(`^[A-Za-z_]{1,64}$`)

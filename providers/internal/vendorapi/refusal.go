@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 )
 
 // Refusal describes an error response. The error returned by Deliver wraps it.
@@ -35,7 +35,7 @@ func (e *Refusal) Error() string {
 	return text
 }
 
-var codeForm = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
+var codeForm = lazyregexp.New(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
 
 // withoutPersonal returns code, or "" if it might contain notification data.
 func withoutPersonal(code string, d notifyq.Delivery) string {
