@@ -42,7 +42,8 @@ func TestSystemIdleMemoryUse(t *testing.T) {
 			require.Equal(t, http.StatusOK, statusOf(t, p.base()+"/metrics"))
 		}
 		held := memoryOf(t, p, "VmRSS")
-		t.Logf("%s: ready after %d ms, %.1f MB resident", name, ready.Milliseconds(), float64(held)/(1<<20))
+		t.Logf("%s: ready after %d ms, %.1f MB resident, of which %d MB are its program file",
+			name, ready.Milliseconds(), float64(held)/(1<<20), memoryOf(t, p, "RssFile")>>20)
 		require.Less(t, held, maxResident, name)
 	}
 }
