@@ -24,7 +24,7 @@ type Batch struct {
 	indexes  []int          // index of each job's result
 	refused  *Batch         // invalid jobs that may still be replays
 	replaces bool           // some jobs replace their group
-	due      uuid.UUID      // a job that is due and was not handed to a worker, if there is one
+	dueIn    int64          // the transaction, if it stored a due job that was not handed to a worker
 
 	mayWait bool // it has a transaction of its own, so it may wait for other batches
 	locks   []backlogLock
@@ -62,7 +62,7 @@ func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 	if err := b.store(ctx, nil, 0); err != nil {
 		return nil, err
 	}
-	if b.due != uuid.Nil {
+	if b.dueIn != 0 {
 		b.p.cfg.Wake(ctx)
 	}
 	return b.results, nil
@@ -81,8 +81,8 @@ func (b *Batch) StoreIn(ctx context.Context, tx store.Querier) ([]Result, error)
 
 // WakeAfterCommit wakes workers once the transaction of [Batch.StoreIn] has committed, if it stored due jobs.
 func (b *Batch) WakeAfterCommit(ctx context.Context) {
-	if b.due != uuid.Nil {
-		b.p.commits.watch(ctx, b.due)
+	if b.dueIn != 0 {
+		b.p.commits.watch(ctx, b.dueIn)
 	}
 }
 
@@ -216,7 +216,7 @@ func (b *Batch) resolveInserted(inserted []store.Inserted) {
 		}
 		b.results[index] = Result{ID: in.ID, New: &b.jobs[i], Inserted: in}
 		if !in.HandedOff && !in.NextAttemptAt.After(in.CreatedAt) {
-			b.due = in.ID
+			b.dueIn = in.Transaction
 		}
 	}
 	b.keep(rest)

@@ -6,13 +6,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 const (
-	// watchFor is how long a job is watched. A rollback looks like an open transaction, and workers poll anyway.
+	// watchFor is how long a transaction is watched after its last job. Workers poll anyway.
 	watchFor = 5 * time.Second
 	// maxWatched bounds one check. With more open transactions, the commits of the newest keep the workers awake.
 	maxWatched = 64
@@ -21,36 +19,34 @@ const (
 )
 
 // commitWatcher wakes workers when callers' transactions commit. A NOTIFY in those transactions would serialize their
-// commits, so it checks from another connection whether their jobs have become visible. It has a goroutine only while it
-// watches a job.
+// commits, so it asks for their status from another connection. It has a goroutine only while it watches one.
 type commitWatcher struct {
-	committed func(ctx context.Context, ids []uuid.UUID) ([]uuid.UUID, error)
-	wake      func(ctx context.Context)
+	ended func(ctx context.Context, ids []int64) (ended []int64, anyCommitted bool, err error)
+	wake  func(ctx context.Context)
 
 	mu      sync.Mutex
-	jobs    []watchedJob // oldest first
-	turn    int          // checks since the newest job was added
+	open    []watchedTx // oldest first
 	running bool
 	pace    timing.Pace // used only by run
 }
 
-type watchedJob struct {
-	id    uuid.UUID
+type watchedTx struct {
+	id    int64
 	since time.Time
-	ctx   context.Context // of the call that stored it, for the pool's hooks
+	ctx   context.Context // of the call that stored its job, for the pool's hooks
 }
 
 // watch does not block.
-func (w *commitWatcher) watch(ctx context.Context, id uuid.UUID) {
+func (w *commitWatcher) watch(ctx context.Context, id int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.jobs) == maxWatched {
-		w.jobs = slices.Delete(w.jobs, 0, 1)
+	w.open = slices.DeleteFunc(w.open, func(tx watchedTx) bool { return tx.id == id })
+	if len(w.open) == maxWatched {
+		w.open = slices.Delete(w.open, 0, 1)
 	}
-	w.turn = 0
-	if w.jobs = append(w.jobs, watchedJob{id, time.Now(), context.WithoutCancel(ctx)}); !w.running {
+	if w.open = append(w.open, watchedTx{id, time.Now(), context.WithoutCancel(ctx)}); !w.running {
 		w.running = true
-		go w.run() //nolint:contextcheck // each job has its own
+		go w.run() //nolint:contextcheck // each transaction has its own
 	}
 }
 
@@ -62,37 +58,34 @@ func (w *commitWatcher) run() {
 	}
 }
 
-// check returns the jobs that need no further check. After an error that is all of them, and polling finds them.
-//
-// The jobs' contexts take turns, newest first, because row-level security may show each context only its own tenant's jobs.
-func (w *commitWatcher) check() (done []uuid.UUID) {
+// check returns the transactions that need no further check. After an error that is all of them, and polling finds their jobs.
+func (w *commitWatcher) check() (done []int64) {
 	w.mu.Lock()
-	ids := make([]uuid.UUID, len(w.jobs))
-	for i, j := range w.jobs {
-		ids[i] = j.id
+	ids := make([]int64, len(w.open))
+	for i, tx := range w.open {
+		ids[i] = tx.id
 	}
-	cause := w.jobs[len(w.jobs)-1-w.turn%len(w.jobs)].ctx
-	w.turn++
+	cause := w.open[len(w.open)-1].ctx
 	w.mu.Unlock()
 	ctx, cancel := context.WithTimeout(cause, watchFor)
 	defer cancel()
-	done, err := w.committed(ctx, ids)
+	done, anyCommitted, err := w.ended(ctx, ids)
 	if err != nil {
 		return ids
 	}
-	if len(done) > 0 {
+	if anyCommitted {
 		w.wake(cause)
 	}
 	return done
 }
 
-// forget stops watching the given jobs and the old ones. It returns the time until the next check, or 0 if no job is left.
-func (w *commitWatcher) forget(done []uuid.UUID) time.Duration {
+// forget stops watching the given transactions and the old ones. It returns the time until the next check, or 0 if none is left.
+func (w *commitWatcher) forget(done []int64) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.jobs = slices.DeleteFunc(w.jobs, func(j watchedJob) bool { return slices.Contains(done, j.id) || time.Since(j.since) > watchFor })
-	if w.running = len(w.jobs) > 0; !w.running {
+	w.open = slices.DeleteFunc(w.open, func(tx watchedTx) bool { return slices.Contains(done, tx.id) || time.Since(tx.since) > watchFor })
+	if w.running = len(w.open) > 0; !w.running {
 		return 0
 	}
-	return min(max(time.Since(w.jobs[len(w.jobs)-1].since), firstCheck), timing.PaceGap)
+	return min(max(time.Since(w.open[len(w.open)-1].since), firstCheck), timing.PaceGap)
 }

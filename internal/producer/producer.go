@@ -85,12 +85,12 @@ const sharedLockWait = 50 * time.Millisecond
 // New returns a Producer. It does not connect to the database.
 func New(cfg Config) *Producer {
 	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
-	p.commits = &commitWatcher{wake: cfg.Wake, committed: func(ctx context.Context, ids []uuid.UUID) (found []uuid.UUID, err error) {
+	p.commits = &commitWatcher{wake: cfg.Wake, ended: func(ctx context.Context, ids []int64) (ended []int64, anyCommitted bool, err error) {
 		err = cfg.Background.Do("commit check", func() (err error) {
-			found, err = cfg.Store.Committed(ctx, cfg.Pool, ids)
+			ended, anyCommitted, err = cfg.Store.EndedTransactions(ctx, cfg.Pool, ids)
 			return err
 		})
-		return found, err
+		return ended, anyCommitted, err
 	}}
 	group := func() *commitGroup {
 		return &commitGroup{
@@ -145,7 +145,7 @@ func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*c
 		b.add(call.Request, i)
 	}
 	err = b.store(ctx, nil, sharedLockWait)
-	if b.due != uuid.Nil {
+	if b.dueIn != 0 {
 		p.cfg.Wake(ctx)
 	}
 	for i, call := range calls {

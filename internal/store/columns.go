@@ -78,14 +78,17 @@ func allAre[Item any, Value comparable](v Value, items []Item, value func(*Item)
 }
 
 // parts returns the placeholder replacements. With first = 3, {columns} becomes "id, token", {arrays} becomes
-// "$3::uuid[], $4::uuid[]" and {unnested} becomes "unnest($3::uuid[]) as id, unnest($4::uuid[]) as token". {scalars} is like
-// {unnested} for a single item; see scalarArgs.
+// "$3::uuid[], $4::uuid[]" and {unnested} becomes "unnest($3::uuid[]) as id, unnest($4::uuid[]) as token". {parameters} and
+// {scalars} are like {arrays} and {unnested} for a single item; see scalarArgs.
 func (c columns[Item]) parts(first int) []string {
 	name := func(i int) string { return c[i].name }
-	array := func(i int) string { return "$" + strconv.Itoa(first+i) + "::" + c[i].sqlType + "[]" }
+	single := func(i int) string { return "$" + strconv.Itoa(first+i) + "::" + c[i].sqlType }
+	array := func(i int) string { return single(i) + "[]" }
 	unnested := func(i int) string { return "unnest(" + array(i) + ") as " + name(i) }
-	scalar := func(i int) string { return "$" + strconv.Itoa(first+i) + "::" + c[i].sqlType + " as " + name(i) }
-	return []string{"{columns}", c.list(name), "{arrays}", c.list(array), "{unnested}", c.list(unnested), "{scalars}", c.list(scalar)}
+	scalar := func(i int) string { return single(i) + " as " + name(i) }
+	return []string{
+		"{columns}", c.list(name), "{arrays}", c.list(array), "{unnested}", c.list(unnested), "{parameters}", c.list(single), "{scalars}", c.list(scalar),
+	}
 }
 
 func (c columns[Item]) list(each func(i int) string) string {

@@ -364,7 +364,7 @@ func (s *Store) insertWithIDs(ctx context.Context, tx Querier, jobs []NewJob, re
 	args := insertArgs(jobs, resultIndexes, Handoff{})
 	args[tails] = column(jobs, func(j *NewJob) pgtype.Text { return text(j.ID.String()) })
 	var stored pgtype.FlatArray[pgtype.UUID]
-	err := tx.QueryRow(ctx, s.sql(insertWithIDsSQL), args...).Scan(nil, &stored, nil, nil, nil)
+	err := tx.QueryRow(ctx, s.sql(insertWithIDsSQL), args...).Scan(nil, &stored, nil, nil, nil, nil)
 	out := make([]Inserted, len(jobs))
 	for i := range jobs {
 		if slices.Contains(stored, pgUUID(jobs[i].ID)) {

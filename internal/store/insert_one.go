@@ -3,10 +3,12 @@ package store
 import (
 	"context"
 	"crypto/rand"
+	"encoding/hex"
+	"math"
 	"slices"
 	"sync"
+	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -30,7 +32,7 @@ with i as {materialized} (
 insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, subqueue)
 select id, tenant, channel, priority, greatest(scheduled_at, created_at){window}, expires_at, max_attempts, on_ambiguous, created_at, {its subqueue}
   from fresh
-returning id, updated_at, subqueue`
+returning id, updated_at, subqueue, ` + transactionSQL
 
 // insertKind is what a single job needs from its statement.
 type insertKind struct{ tenant, gated bool }
@@ -68,7 +70,7 @@ func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index i
 	in, subqueue := &out[index], ""
 	sql, args := s.insertOneStatement(jobs, index)
 	return out, query(ctx, q, sql, args, func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&in.ID), &in.CreatedAt, &subqueue}, func() error {
+		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&in.ID), &in.CreatedAt, &subqueue, &in.Transaction}, func() error {
 			in.setTimes(&jobs[0])
 			s.largeGroups.note(&jobs[0], subqueue)
 			return nil
@@ -82,10 +84,73 @@ func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args [
 	if j.Gated() {
 		c = gatedJobColumns
 	}
+	return s.sql(insertOneSQL[insertKind{j.Tenant != "", j.Gated()}]),
+		c.scalarArgs(j, newIDTail(index), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, s.largeGroups.subqueue(j))
+}
+
+// Citus plans a statement with CTEs on every call, and copies their results between servers. It only forwards an
+// INSERT … VALUES, so these statements together cost the coordinator a fraction of insertOneTemplate.
+var (
+	beforeValuesSQL = register(`select statement_timestamp(), coalesce($1::text, @group_subqueue($2::text, $3::text)), ` + transactionSQL)
+	isLimitedSQL    = register(`select true from @tenant_limits where tenant in ('', $1::text) and (backlog > 0 or horizon_us > 0)`)
+
+	jobValuesSQL      = register(jobValuesTemplate, newJobColumns.parts(4)...)
+	gatedJobValuesSQL = register(jobValuesTemplate, gatedJobColumns.parts(4)...)
+	queueValuesSQL    = register(`
+insert into @notification_queue (id, next_attempt_at, updated_at, expires_at, subqueue, {columns})
+values ($1::uuid, $2::timestamptz, $3::timestamptz, $4::timestamptz, $5::text, {parameters})`, uniformJobColumns.parts(6)...)
+)
+
+const jobValuesTemplate = `
+insert into @notifications (id, scheduled_at, created_at, legacy, {columns}) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, {parameters})
+on conflict (tenant, idempotency_key) do nothing returning 1`
+
+// insertValues is insertOne for Citus. Like insertTemplate, it stores nothing if the tenant's limits must be checked first.
+func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index int) ([]Inserted, error) {
+	out := make([]Inserted, index+1)
+	if j.Tenant != "" && !j.LimitsChecked {
+		if limits, err := collect(ctx, q, s.sql(isLimitedSQL), []any{j.Tenant}, pgx.RowTo[bool]); err != nil || len(limits) > 0 {
+			return out, err
+		}
+	}
+	var in Inserted
+	var subqueue string
+	err := query(ctx, q, s.sql(beforeValuesSQL), []any{s.largeGroups.subqueue(j), j.Tenant, j.Group}, func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, []any{&in.CreatedAt, &subqueue, &in.Transaction}, func() error { return nil })
+		return err
+	})
+	limits := SchedulingLimits{Now: in.CreatedAt, Horizon: 8760 * time.Hour} // as in faultOf
+	if j.LimitsChecked {
+		limits.Horizon = math.MaxInt64
+	}
+	if err != nil || limits.Fault(j) != 0 {
+		return out, err
+	}
+	in.setTimes(j)
+	in.ID = FirstIDAt(in.CreatedAt)
+	_, _ = hex.Decode(in.ID[8:], []byte(newIDTail(index))) // it is valid
+	sql, c := jobValuesSQL, newJobColumns
+	if j.Gated() {
+		sql, c = gatedJobValuesSQL, gatedJobColumns
+	}
+	stored, err := collect(ctx, q, s.sql(sql), c.scalarArgs(j, pgUUID(in.ID), in.ScheduledAt, in.CreatedAt), pgx.RowTo[int])
+	if err != nil || len(stored) == 0 {
+		return out, err
+	}
+	// A cancellation between the two inserts would leave half a job in a transaction that can still commit.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	_, err = q.Exec(ctx, s.sql(queueValuesSQL),
+		uniformJobColumns.scalarArgs(j, pgUUID(in.ID), in.NextAttemptAt, in.CreatedAt, optionalTime(j.ExpiresAt), j.Hooks().Mark(subqueue))...)
+	s.largeGroups.note(j, subqueue)
+	out[index] = in
+	return out, err
+}
+
+func newIDTail(index int) string {
 	var random [6]byte
 	_, _ = rand.Read(random[:]) // never fails
-	return s.sql(insertOneSQL[insertKind{j.Tenant != "", j.Gated()}]),
-		c.scalarArgs(j, idTail(index, random[:]), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, s.largeGroups.subqueue(j))
+	return idTail(index, random[:])
 }
 
 // maxLargeGroups bounds the memory of largeGroups.
@@ -120,10 +185,23 @@ func (g *largeGroups) note(j *NewJob, subqueue string) {
 	g.subqueues[GroupKey{j.Tenant, j.Group}] = subqueue
 }
 
-var committedSQL = register(`select n.id from @notifications n where n.id = any($1::uuid[])`)
+// transactionSQL is the ID of the top-level transaction. A bigint works with every driver.
+const transactionSQL = `pg_current_xact_id()::text::bigint`
 
-// Committed returns those of the jobs that other sessions can see.
-func (s *Store) Committed(ctx context.Context, pool *pgxpool.Pool, ids []uuid.UUID) (found []uuid.UUID, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(committedSQL), uuids(ids)).Query(collectIDs(&found)) })
-	return found, err
+var endedTransactionsSQL = register(`
+select x, status is distinct from 'aborted' from unnest($1::bigint[]) x, pg_xact_status(x::text::xid8) status
+ where status is distinct from 'in progress'`)
+
+// EndedTransactions returns those of the transactions that have ended, and whether one of them has committed.
+func (s *Store) EndedTransactions(ctx context.Context, pool *pgxpool.Pool, ids []int64) (ended []int64, anyCommitted bool, err error) {
+	err = query(ctx, pool, s.sql(endedTransactionsSQL), []any{ids}, func(rows pgx.Rows) error {
+		var id int64
+		var committed bool
+		_, err := pgx.ForEachRow(rows, []any{&id, &committed}, func() error {
+			ended, anyCommitted = append(ended, id), anyCommitted || committed
+			return nil
+		})
+		return err
+	})
+	return ended, anyCommitted, err
 }

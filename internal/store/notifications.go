@@ -64,6 +64,7 @@ const (
 type Inserted struct {
 	ID, FallbackID                        uuid.UUID
 	CreatedAt, ScheduledAt, NextAttemptAt time.Time
+	Transaction                           int64 // see EndedTransactions
 	HandedOff                             bool  // stored as claimed; see Handoff
 	Rules                                 Rules // set if HandedOff
 }
@@ -125,7 +126,9 @@ with clock as materialized (
            {subqueue}
       from (select f.*, {handed_off}::int::smallint as handed_off from fresh f offset 0) n
 )
-select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), (select rules from in_use), {committing} from fresh f`
+select statement_timestamp(), array_agg(id), array_agg(id) filter (where {handed_off}), (select rules from in_use), {committing},
+       ` + transactionSQL + `
+  from fresh f`
 
 const idPrefixSQL = `(
     select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
@@ -175,6 +178,9 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 	}
 	if s.InsertChecksLimits(jobs) {
 		return s.insertOne(ctx, q, jobs, resultIndexes[0])
+	}
+	if len(jobs) == 1 && s.citusTexts.Load() != nil {
+		return s.insertValues(ctx, q, &jobs[0], resultIndexes[0])
 	}
 	var out []Inserted
 	sql, run := s.sql(insertSQL), query
@@ -317,13 +323,14 @@ func resultIndex(id uuid.UUID) int { return int(id[8]&0x3f)<<8 | int(id[9]) }
 func collectInserted(rows pgx.Rows, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	var created time.Time
 	var rules Rules
+	var transaction int64
 	var stored, handedOff pgtype.FlatArray[pgtype.UUID]
-	if _, err := pgx.ForEachRow(rows, []any{&created, &stored, &handedOff, &rules, nil}, func() error { return nil }); err != nil {
+	if _, err := pgx.ForEachRow(rows, []any{&created, &stored, &handedOff, &rules, nil, &transaction}, func() error { return nil }); err != nil {
 		return nil, err
 	}
 	out := make([]Inserted, slices.Max(resultIndexes)+1)
 	for _, id := range stored {
-		out[resultIndex(id.Bytes)] = Inserted{ID: id.Bytes, CreatedAt: created}
+		out[resultIndex(id.Bytes)] = Inserted{ID: id.Bytes, CreatedAt: created, Transaction: transaction}
 	}
 	for _, id := range handedOff {
 		r := &out[resultIndex(id.Bytes)]

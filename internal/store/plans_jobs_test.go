@@ -94,7 +94,7 @@ func (p *planTables) schedulePlans() map[string]planned {
 		"insert":     {sql: p.store.sql(insertSQL), args: insertArgs(owned, resultIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
 		"hand over":  {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, resultIndexes, handoff), free: true, reads: rules},
 		"insert one": {sql: oneSQL, args: oneArgs, free: true, reads: []string{"tenant_limits_pkey"}},
-		"committed":  {sql: p.store.sql(committedSQL), args: []any{uuids(p.ids())}, reads: []string{"notifications_pkey"}},
+		"has limits": {sql: p.store.sql(isLimitedSQL), args: []any{"a"}, free: true, reads: []string{"tenant_limits_pkey"}},
 		"read back":  {sql: p.store.sql(readBackSQL), args: readBackArgs(held), reads: []string{"notifications_idempotency"}},
 	}
 }
