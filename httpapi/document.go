@@ -198,10 +198,8 @@ func (a *apiHandler) documentWarning(body any) {
 func (a *apiHandler) ProblemResponse(status int) *huma.Response {
 	response := &huma.Response{
 		Description: http.StatusText(status),
-		Content: map[string]*huma.MediaType{
-			httpserver.ContentTypeProblem: {Schema: a.schemaOf(httpserver.Problem{})},
-		},
-		Headers: requestIDHeader(),
+		Content:     map[string]*huma.MediaType{httpserver.ContentTypeProblem: {Schema: a.problemSchema}},
+		Headers:     requestIDHeader(),
 	}
 	switch status {
 	case http.StatusUnauthorized:
@@ -221,8 +219,11 @@ func requestIDHeader() map[string]*huma.Header {
 	}
 }
 
+// headerSchema is shared, because a schema is large and the document has a thousand responses.
+var headerSchema = &huma.Schema{Type: huma.TypeString}
+
 func stringHeader(doc string) *huma.Header {
-	return &huma.Header{Description: doc, Schema: &huma.Schema{Type: huma.TypeString}}
+	return &huma.Header{Description: doc, Schema: headerSchema}
 }
 
 func (a *apiHandler) schemaOf(value any) *huma.Schema {

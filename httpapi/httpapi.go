@@ -80,6 +80,8 @@ type apiHandler struct {
 	probe    probe.Shared
 
 	keysChanged func(ctx context.Context) // may be nil
+
+	problemSchema *huma.Schema // shared like headerSchema
 }
 
 // New returns a handler that serves the API at the root path; use [http.StripPrefix] to mount it under a prefix. New
@@ -105,6 +107,7 @@ func newAPI(cfg Config) *apiHandler {
 	a := &apiHandler{cfg: cfg, mux: http.NewServeMux(), quotas: newQuotas(&cfg)}
 	a.Handler = httpserver.Wrap(cfg.Logger, httpserver.Routes(a.mux))
 	a.huma = humago.New(a.mux, huma.Config{OpenAPI: newDocument()})
+	a.problemSchema = a.schemaOf(httpserver.Problem{})
 	for _, e := range a.endpoints() {
 		a.add(e)
 	}
