@@ -56,7 +56,6 @@ func (v *limitedResend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"id": "single", "data": data})
 }
 
-// The benchmark's campaign measurement has the duration.
 func TestSystemCampaignAtTheVendorsRateLimit(t *testing.T) {
 	t.Parallel()
 	const size = 600

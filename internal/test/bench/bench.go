@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -20,11 +21,10 @@ import (
 // bench holds the state of one run.
 type bench struct {
 	options
-	server   *devdb.Server
-	graphile string // graphile-worker's directory; empty if it is not installed
-	api      string // path of notifyq-api
-	results  []*result
-	pasts    map[string]bool // template databases that were already created
+	server  *devdb.Server
+	api     string // path of notifyq-api
+	results []*result
+	pasts   map[string]bool // template databases that were already created
 }
 
 // result holds the figures of every round of a measurement.
@@ -92,31 +92,17 @@ func (o options) selected() ([]measurement, error) {
 	return out, nil
 }
 
-// prepare builds notifyq-api and installs graphile-worker if the selected contenders need them.
+// prepare builds notifyq-api if a selected measurement needs it.
 func (b *bench) prepare(ctx context.Context, folder string, selected []measurement) error {
-	needs := func(do string) bool {
-		return slices.ContainsFunc(selected, func(m measurement) bool {
-			return slices.ContainsFunc(m.contenders, func(c contender) bool { return c.task.Do == do })
-		})
+	if !slices.Contains(names(selected), "http") {
+		return nil
 	}
-	if needs("notifyq http") {
-		dir := os.Getenv("NOTIFYQ_TEST_BINARIES")
-		if dir == "" {
-			dir = folder
-			if err := binaries.Build(ctx, dir); err != nil {
-				return err
-			}
-		}
+	if dir := os.Getenv("NOTIFYQ_TEST_BINARIES"); dir != "" {
 		b.api = filepath.Join(dir, "notifyq-api")
+		return nil
 	}
-	if needs("graphile drain") && b.options.graphile && !b.quick {
-		if err := installGraphile(ctx, folder); err != nil {
-			fmt.Fprintln(os.Stderr, "skipping graphile-worker:", err)
-			return nil
-		}
-		b.graphile = folder
-	}
-	return nil
+	b.api = filepath.Join(folder, "notifyq-api")
+	return binaries.Build(ctx, folder)
 }
 
 // measure interleaves the contenders' rounds, so that background load affects all of them alike.
@@ -129,9 +115,6 @@ func (b *bench) measure(ctx context.Context, m measurement) error {
 	}
 	for round := range rounds {
 		for _, c := range m.contenders {
-			if c.task.Do == "graphile drain" && b.graphile == "" {
-				continue
-			}
 			fmt.Fprintf(os.Stderr, "\r\033[K%s, round %d of %d: %s …", m.name, round+1, rounds, c.name)
 			f, err := b.contend(ctx, m, c)
 			fmt.Fprint(os.Stderr, "\r\033[K")
@@ -165,11 +148,44 @@ func (b *bench) contend(ctx context.Context, m measurement, c contender) (f figu
 		err = errors.Join(err, dropped)
 	}()
 	t := c.task
-	t.DSN, t.Folder, t.Binary = b.dsn(name), b.graphile, b.api
-	if rate := b.median(m.relative); rate > 0 {
-		t.PerSecond = m.share * rate
+	t.DSN, t.Binary = b.dsn(name), b.api
+	if b.profiles != "" && t.build == "" {
+		t.Profile = profilePath(b.profiles, m, c)
 	}
-	return runChild(ctx, t)
+	return runWithServers(ctx, t)
+}
+
+// runWithServers runs a task with the proxy and the SMTP sink that it needs. They run in this process, so they are not part of
+// the task's CPU time or profile.
+func runWithServers(ctx context.Context, t task) (figures, error) {
+	out := figures{}
+	if t.Far {
+		proxy, dsn, err := startProxy(ctx, t.DSN)
+		if err != nil {
+			return nil, err
+		}
+		defer proxy.Close()
+		t.DSN = dsn
+		if out["ping ms"], err = pingTime(ctx, dsn); err != nil {
+			return nil, err
+		}
+	}
+	sink := &mailSink{articles: t.Articles}
+	if t.SMTP {
+		relay, err := startRelay(ctx, false, 0, sink.receive)
+		if err != nil {
+			return nil, err
+		}
+		defer relay.Close()
+		t.SMTPPort = relay.client.Port
+	}
+	f, err := runChild(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(out, f)
+	delete(out, mailsScheduled)
+	return out, sink.verify(int(f[mailsScheduled]))
 }
 
 // past returns the CREATE DATABASE clause that copies a task's preexisting jobs from a template, which it creates on first use.
@@ -202,14 +218,4 @@ func (b *bench) dsn(database string) string {
 	}
 	u.Path = "/" + database
 	return u.String()
-}
-
-// median returns the first contender's median in an earlier measurement, or 0 if that did not run.
-func (b *bench) median(name string) float64 {
-	for _, r := range b.results {
-		if r.name == name && len(r.contenders) > 0 {
-			return r.median(r.contenders[0].name, r.figure)
-		}
-	}
-	return 0
 }

@@ -113,9 +113,6 @@ type runner func(ctx context.Context, ofOther bool, m measurement, c contender) 
 func takeTurns(ctx context.Context, rounds int, all []*comparison, run runner) error {
 	for round := range rounds {
 		for _, c := range all {
-			if round == 0 {
-				c.setPace(all)
-			}
 			fmt.Fprintf(os.Stderr, "\r\033[Kround %d of %d, %s: %s …", round+1, rounds, c.name, c.contender.name)
 			p, err := c.measure(ctx, round%2 == 0, run)
 			fmt.Fprint(os.Stderr, "\r\033[K")

@@ -70,7 +70,7 @@ func TestOnlyNotifyqIsCompared(t *testing.T) {
 			t.Errorf("%s: %s", c.name, c.contender.name)
 		}
 	}
-	all, err = options{only: "drain,tenants,limited,bulk,held,idle,schedule16,latency"}.comparisons()
+	all, err = options{only: "drain,tenants,realistic,bulk,newsletter,idle,schedule16,latency"}.comparisons()
 	if err != nil || len(all) != 8 {
 		t.Errorf("%d of 8 measurements, %v", len(all), err)
 	}

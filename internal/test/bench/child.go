@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"os/exec"
 	"syscall"
@@ -22,7 +21,6 @@ type task struct {
 
 	Jobs         int           `json:",omitempty"`
 	PayloadBytes int           `json:",omitempty"` // 0: a short payload
-	Tenant       string        `json:",omitempty"` // the owner of all jobs
 	Tenants      int           `json:",omitempty"` // if set, jobs are spread evenly over this many tenants
 	TenantLimits bool          `json:",omitempty"` // the tenants have limits that are never reached
 	Apart        bool          `json:",omitempty"` // the worker does not share the client, as in another process
@@ -30,28 +28,36 @@ type task struct {
 	Idle         time.Duration `json:",omitempty"` // the pause before the first job
 	Limited      bool          `json:",omitempty"` // apply a per-recipient rate limit; recipients are distinct
 	Gated        bool          `json:",omitempty"` // jobs have a group and a category
-	CategoryMax  int           `json:",omitempty"` // the category's hourly limit per recipient; 0: none
 	Suppressions int           `json:",omitempty"` // entries on the suppression list
 	Held         bool          `json:",omitempty"` // another transaction holds a snapshot open during the run
 	Secure       bool          `json:",omitempty"` // SMTP uses STARTTLS and AUTH
-	Cancel       bool          `json:",omitempty"` // cancel the group instead of pausing it
-	Workers      int           `json:",omitempty"` // processes that share the work
 	Clients      int           `json:",omitempty"` // goroutines or connections
 	PerSecond    float64       `json:",omitempty"` // jobs scheduled per second
 	Lasting      time.Duration `json:",omitempty"`
 	Finished     int           `json:",omitempty"` // preexisting finished jobs
 	Tomorrow     int           `json:",omitempty"` // jobs that are due tomorrow
-	Folder       string        `json:",omitempty"` // where graphile-worker is installed
 	Binary       string        `json:",omitempty"` // notifyq-api
+	Profile      string        `json:",omitempty"` // the file for the CPU profile
+	Far          bool          `json:",omitempty"` // the database is behind the proxy
+
+	// Settings of notices.
+	Articles     int  `json:",omitempty"` // in the variables
+	ArticleBytes int  `json:",omitempty"`
+	PDFBytes     int  `json:",omitempty"` // the size of an attachment
+	Inbox        bool `json:",omitempty"` // the users belong to a tenant, and also get an inbox item
+	SQL          bool `json:",omitempty"` // the transaction is one of database/sql
+	Scheduling   bool `json:",omitempty"` // scheduling is timed as well as sending
+	SMTP         bool `json:",omitempty"` // the task needs the SMTP sink
+	SMTPPort     int  `json:",omitempty"`
 
 	// Worker settings. 0 selects the high-throughput value.
 	Concurrency int `json:",omitempty"`
 	BatchSize   int `json:",omitempty"`
-	// Untuned uses the adaptive batch size, or River's default fetch settings. Delivering is the duration of each delivery.
-	Untuned    bool          `json:",omitempty"`
-	Delivering time.Duration `json:",omitempty"`
+	// Untuned uses the adaptive batch size, or River's default fetch settings.
+	Untuned bool `json:",omitempty"`
 
-	build string // the binary that runs the task; empty: this one
+	roundTrips *roundTrips // if set, counts those of the task's pool
+	build      string      // the binary that runs the task; empty: this one
 }
 
 // figures holds results by name. The name includes the unit.
@@ -63,50 +69,37 @@ const childArg = "child"
 
 // children maps task names to their implementations.
 func children() map[string]func(context.Context, task) (figures, error) {
-	all := map[string]func(context.Context, task) (figures, error){
+	return map[string]func(context.Context, task) (figures, error){
 		"notifyq drain":       drainNotifyq,
-		"notifyq worker":      workNotifyq,
 		"notifyq past":        makePast,
 		"notifyq schedule":    scheduleNotifyq,
 		"notifyq latency":     latencyNotifyq,
-		"notifyq sustained":   sustainedNotifyq,
 		"notifyq idle":        idleNotifyq,
 		"notifyq smtp":        smtpNotifyq,
 		"plain smtp":          smtpPlain,
 		"notifyq http":        loadHTTP,
-		"notifyq costs":       costsNotifyq,
 		"notifyq lists":       measureLists,
-		"notifyq erase":       measureErasures,
-		"notifyq reports":     measureReports,
-		"notifyq campaign":    measureCampaign,
-		"notifyq group":       measureStoppedGroup,
-		"notifyq paused":      measurePausedTenant,
-		"notifyq webhooks":    measureWebhooks,
-		"notifyq digests":     measureDigests,
-		"notifyq waiters":     measureWaiters,
-		"notifyq contents":    measureReferences,
+		"notifyq inbox":       measureInbox,
+		"notifyq mailing":     withMailer(openNotifyqMailer, measureMailing),
+		"notifyq orders":      withMailer(openNotifyqMailer, measureOrders),
+		"notifyq notices":     measureNotices,
+		"notifyq batches":     measureBatches,
+		"notifyq call":        callNotifyq,
+		"notifyq rollback":    measureRollback,
+		"river mailing":       withMailer(openRiverMailer, measureMailing),
+		"river orders":        withMailer(openRiverMailer, measureOrders),
+		"river call":          callRiver,
 		"river drain":         drainRiver,
 		"river schedule":      scheduleRiver,
 		"river latency":       latencyRiver,
-		"graphile drain":      drainGraphile,
-		"floor drain":         drainFloor,
 		"notifyq commit":      commitNotifyq,
 		"river commit":        commitRiver,
 		"interleaved enqueue": enqueueInterleaved,
 	}
-	maps.Copy(all, userTasks())
-	return all
 }
 
-// child is a process that runs a task.
-type child struct {
-	task   task
-	cmd    *exec.Cmd
-	output bytes.Buffer
-	said   bytes.Buffer // standard error
-}
-
-func startChild(ctx context.Context, t task) (*child, error) {
+// runChild runs a task in a new process. If that fails, the error includes the end of its standard error.
+func runChild(ctx context.Context, t task) (figures, error) {
 	program := t.build
 	if program == "" {
 		self, err := os.Executable()
@@ -119,22 +112,18 @@ func startChild(ctx context.Context, t task) (*child, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &child{task: t, cmd: exec.CommandContext(ctx, program, childArg)}
-	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = bytes.NewReader(input), &c.output, &c.said
-	c.cmd.Cancel = func() error { return c.cmd.Process.Signal(syscall.SIGTERM) }
-	c.cmd.WaitDelay = 15 * time.Second
-	return c, c.cmd.Start()
-}
-
-// wait returns the child's figures. If the child fails, the error includes the end of its standard error.
-func (c *child) wait(ctx context.Context) (figures, error) {
-	if err := c.cmd.Wait(); err != nil {
-		return nil, errors.Join(ctx.Err(), fmt.Errorf("%s: %w\n%s", c.task.Do, err, tail(c.said.Bytes())))
+	var output, stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, program, childArg)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &output, &stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = 15 * time.Second
+	if err := cmd.Run(); err != nil {
+		return nil, errors.Join(ctx.Err(), fmt.Errorf("%s: %w\n%s", t.Do, err, tail(stderr.Bytes())))
 	}
-	_, _ = os.Stderr.Write(c.said.Bytes())
-	f, err := readFigures(c.output.Bytes())
+	_, _ = os.Stderr.Write(stderr.Bytes())
+	f, err := readFigures(output.Bytes())
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", c.task.Do, err)
+		return nil, fmt.Errorf("%s: %w", t.Do, err)
 	}
 	return f, nil
 }
@@ -153,14 +142,6 @@ func tail(text []byte) []byte {
 	return bytes.TrimSpace(text[max(0, len(text)-limit):])
 }
 
-func runChild(ctx context.Context, t task) (figures, error) {
-	c, err := startChild(ctx, t)
-	if err != nil {
-		return nil, err
-	}
-	return c.wait(ctx)
-}
-
 // beChild is the child's entry point; see childArg.
 func beChild(ctx context.Context) error {
 	slog.SetLogLoggerLevel(slog.LevelError) // clients log each operator action, and warn about the limits of tenants without jobs
@@ -174,7 +155,7 @@ func beChild(ctx context.Context) error {
 	if !ok {
 		return fmt.Errorf("no task %q", t.Do)
 	}
-	f, err := do(ctx, t)
+	f, err := profiled(t.Profile, func() (figures, error) { return do(ctx, t) })
 	if err != nil {
 		return err
 	}

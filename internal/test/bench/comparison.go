@@ -22,16 +22,6 @@ type pair struct {
 	Other figures `json:"other"`
 }
 
-// setPace gives both builds the same scheduling rate, based on the slower one's throughput.
-func (c *comparison) setPace(all []*comparison) {
-	for _, d := range all {
-		if d.name == c.relative && len(d.rounds) > 0 {
-			first := d.rounds[0]
-			c.contender.task.PerSecond = c.share * min(first.This[d.figure], first.Other[d.figure])
-		}
-	}
-}
-
 // compared summarizes one figure for both builds.
 type compared struct {
 	This   float64 `json:"this"`   // the median
@@ -53,7 +43,7 @@ func (c *comparison) compare(figure string) compared {
 
 // better returns which ratios favor this build: higher is better for rates, and lower for times, memory and per-job costs.
 func better(figure string) string {
-	if strings.HasSuffix(figure, "/s") || strings.HasSuffix(figure, "/min") || figure == "jobs" {
+	if strings.HasSuffix(figure, "/s") || figure == "jobs" {
 		return "above 1"
 	}
 	return "below 1"

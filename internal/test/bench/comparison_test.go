@@ -57,18 +57,3 @@ func TestPrintSaysWhatIsBetter(t *testing.T) {
 		t.Errorf("%q, not %q", got, want)
 	}
 }
-
-func TestBothBuildsGetThePaceOfTheSlowerOne(t *testing.T) {
-	drain := &comparison{measurement: measurement{name: "drain", figure: "jobs/s"}}
-	steady := &comparison{measurement: measurement{relative: "drain", share: 0.5}, contender: contender{task: task{PerSecond: 5000}}}
-	all := []*comparison{drain, steady}
-	steady.setPace(all)
-	if got := steady.contender.task.PerSecond; got != 5000 {
-		t.Errorf("%v a second without a drain", got)
-	}
-	drain.rounds = []pair{{This: figures{"jobs/s": 40_000}, Other: figures{"jobs/s": 30_000}}}
-	steady.setPace(all)
-	if got := steady.contender.task.PerSecond; got != 15_000 {
-		t.Errorf("%v a second", got)
-	}
-}

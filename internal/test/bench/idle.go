@@ -42,6 +42,8 @@ func idleNotifyq(ctx context.Context, t task) (figures, error) {
 	if err := q.pool.QueryRow(ctx, used).Scan(&wal, &xid); err != nil {
 		return nil, err
 	}
+	startProfile()
+	defer stopProfile()
 	cpu := cpuTime()
 	if err := pause(ctx, t.Lasting); err != nil {
 		return nil, err

@@ -14,8 +14,22 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/users"
 )
+
+const (
+	slowestInbox   = "slowest page ms"
+	slowestArrival = "ms until the last stream has the item"
+)
+
+func inboxes(o options) measurement {
+	return measurement{
+		name: "inbox", what: "pages and 5,000 open streams among 5,000,000 inbox items", figure: slowestInbox, least: true, table: true, atMost: 1,
+		contenders: []contender{{"notifyq", task{Do: "notifyq inbox", Jobs: o.n(5_000_000, 2000), Clients: o.n(5000, 5)}}},
+		targets:    []target{{figure: slowestInbox, atMost: 20}, {figure: slowestArrival, atMost: 2000}},
+	}
+}
 
 // itemsSQL gives u0 a tenth of the $1 items, and spreads the others over $2 users in the order of time. One in twenty is
 // unread, and one in a thousand is archived.
@@ -28,7 +42,7 @@ select u.ref, (lpad(to_hex(i), 12, '0') || '7' || right(md5(i::text), 19))::uuid
   join notifyq.users u on u.id = 'u' || case when i % 10 = 0 then 0 else i / 10 % $2::integer end`
 
 func measureInbox(ctx context.Context, t task) (figures, error) {
-	a, err := openAudience(ctx, t, 10*t.Clients, true, users.Via{Channel: users.Inbox})
+	a, err := openAudience(ctx, t, 10*t.Clients, users.Inbox, notifyq.ClientConfig{})
 	if err != nil {
 		return nil, err
 	}
@@ -40,6 +54,8 @@ func measureInbox(ctx context.Context, t task) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+	startProfile()
+	defer stopProfile()
 	var pages []time.Duration
 	for i := range 301 {
 		id := a.ids[i%2*i%len(a.ids)] // every other page is u0's
@@ -86,7 +102,7 @@ func (a *audience) measureStreams(ctx context.Context, m *meter, ids []string, o
 		cpu += used - m.server[pid]
 	}
 	out["CPU % of idle streams"] = 100 * cpu.Seconds() / time.Since(m.began).Seconds()
-	err := pgx.BeginFunc(ctx, a.pool, func(tx pgx.Tx) error { return a.notify(ctx, a.people.In(tx), news("live", task{}), ids) })
+	err := pgx.BeginFunc(ctx, a.pool, func(tx pgx.Tx) error { return notify(ctx, a.people.In(tx), news("live", task{}), ids) })
 	if err != nil {
 		return err
 	}

@@ -158,6 +158,8 @@ func paced(ctx context.Context, t task, one func(i int) error) error {
 	var wg sync.WaitGroup
 	jobs := t.warming() + t.Jobs
 	errs := make(chan error, jobs)
+	startProfile()
+	defer stopProfile()
 	began := time.Now()
 	for i := range jobs {
 		time.Sleep(time.Until(began.Add(time.Duration(float64(i) / t.PerSecond * float64(time.Second)))))

@@ -86,6 +86,8 @@ func measureLists(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	out := figures{}
+	startProfile()
+	defer stopProfile()
 	for name, c := range listCases(start) {
 		found := 0
 		for more := true; more && found < fullPage; {

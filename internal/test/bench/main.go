@@ -36,10 +36,9 @@ func run(ctx context.Context, args []string) error {
 	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds; each round measures every contender once")
 	flags.StringVar(&o.only, "only", "", "comma-separated measurements to run: "+strings.Join(names(measurements(options{})), ", "))
 	flags.StringVar(&o.json, "json", "", "also write the results of every round to this `file`")
-	flags.BoolVar(&o.graphile, "graphile", true, "include graphile-worker if npm is installed")
+	flags.StringVar(&o.profiles, "cpuprofile", "", "write a CPU profile of each contender's timed part, in its last round, to this `directory`")
 	flags.StringVar(&o.beside, "beside", "", "compare with `program`, another build of this command (see .ci/bench-compare);\n"+
-		"skips other queues, the SQL floor and the http measurement")
-	flags.IntVar(&o.history, "history", 0, "only measure whether retention and vacuum keep up under load with this many finished `jobs`")
+		"skips River and the http measurement")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -53,11 +52,10 @@ func run(ctx context.Context, args []string) error {
 		_ = os.Setenv(quickVariable, "1")
 		o.rounds = 1
 	}
-	if o.history < 0 {
-		return errors.New("-history must not be negative")
-	}
-	if o.history > 0 {
-		return o.runHistory(ctx)
+	if o.profiles != "" {
+		if err := os.MkdirAll(o.profiles, 0o750); err != nil {
+			return fmt.Errorf("-cpuprofile: %w", err)
+		}
 	}
 	if o.beside != "" {
 		return o.runBeside(ctx)

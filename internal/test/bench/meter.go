@@ -47,6 +47,7 @@ const meterSQL = `select pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')::bigint,
        (select xact_commit from pg_stat_database where datname = current_database())`
 
 func (m *meter) start(ctx context.Context) {
+	startProfile()
 	_ = m.pool.QueryRow(ctx, meterSQL).Scan(&m.wal, &m.commits)
 	m.server = m.backends(ctx)
 	m.cpu = cpuTime()
@@ -56,7 +57,7 @@ func (m *meter) start(ctx context.Context) {
 // backends returns the CPU time of each of the database's backends. The server must run on this machine.
 func (m *meter) backends(ctx context.Context) map[int]time.Duration {
 	used := make(map[int]time.Duration)
-	rows, err := m.pool.Query(ctx, "select pid from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid()")
+	rows, err := m.pool.Query(ctx, "select pid from pg_stat_activity where datname = current_database()")
 	if err != nil {
 		return used
 	}
@@ -95,6 +96,7 @@ func (m *meter) stop(ctx context.Context, jobs int, out figures) error {
 	for pid, used := range m.backends(ctx) {
 		server += used - m.server[pid]
 	}
+	stopProfile()
 	if m.holder != nil {
 		defer func() { _ = m.holder.Rollback(ctx) }()
 	}

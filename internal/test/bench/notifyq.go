@@ -2,13 +2,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -30,7 +28,7 @@ type queue struct {
 }
 
 func openQueue(ctx context.Context, t task) (*queue, error) {
-	pool, err := openPool(ctx, t.DSN)
+	pool, err := openPool(ctx, t)
 	if err != nil {
 		return nil, err
 	}
@@ -44,23 +42,26 @@ func openQueue(ctx context.Context, t task) (*queue, error) {
 	return &queue{pool, client}, nil
 }
 
-func openPool(ctx context.Context, dsn string) (*pgxpool.Pool, error) {
-	cfg, err := pgxpool.ParseConfig(dsn)
+func openPool(ctx context.Context, t task) (*pgxpool.Pool, error) {
+	cfg, err := pgxpool.ParseConfig(t.DSN)
 	if err != nil {
 		return nil, err
 	}
 	cfg.MaxConns = 20
+	if t.roundTrips != nil {
+		cfg.ConnConfig.DialFunc = t.roundTrips.dial
+	}
 	return pgxpool.NewWithConfig(ctx, cfg)
 }
 
 // notification returns the i-th job of a task. Each job has its own recipient.
 func notification(t task, i int) notifyq.Notification {
-	if t.Tenants > 0 {
-		t.Tenant = fmt.Sprintf("tenant-%d", i%t.Tenants)
-	}
 	n := notifyq.Notification{
-		Tenant: t.Tenant, IdempotencyKey: fmt.Sprintf("key-%d", i), Recipient: fmt.Sprintf("user%d@example.test", i),
+		IdempotencyKey: fmt.Sprintf("key-%d", i), Recipient: fmt.Sprintf("user%d@example.test", i),
 		Channel: notifyq.ChannelEmail, Payload: []byte(`{"subject":"hi","body":"` + bodyText(t) + `"}`),
+	}
+	if t.Tenants > 0 {
+		n.Tenant = fmt.Sprintf("tenant-%d", i%t.Tenants)
 	}
 	if t.Gated {
 		n.Group, n.Category, n.TimeZone = "campaign", "marketing", "Europe/Berlin"
@@ -76,15 +77,12 @@ func bodyText(t task) string {
 }
 
 // fill schedules t.Jobs jobs with ScheduleMany, 5,000 per call.
-func (q *queue) fill(ctx context.Context, t task, from int, edits ...func(*notifyq.Notification)) error {
+func (q *queue) fill(ctx context.Context, t task) error {
 	const atOnce = 5000
 	for i := 0; i < t.Jobs; i += atOnce {
 		ns := make([]notifyq.Notification, min(atOnce, t.Jobs-i))
 		for j := range ns {
-			ns[j] = notification(t, from+i+j)
-			for _, edit := range edits {
-				edit(&ns[j])
-			}
+			ns[j] = notification(t, i+j)
 		}
 		many, err := q.client.ScheduleMany(ctx, ns)
 		if err != nil {
@@ -107,17 +105,6 @@ func (c *counting) Deliver(context.Context, notifyq.Delivery) (notifyq.Receipt, 
 	return notifyq.Receipt{}, nil
 }
 
-// slow adds a fixed delay to each delivery.
-type slow struct {
-	notifyq.Provider
-	takes time.Duration
-}
-
-func (s slow) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	time.Sleep(s.takes)
-	return s.Provider.Deliver(ctx, d)
-}
-
 func (q *queue) worker(t task, p notifyq.Provider, edits ...func(*notifyq.WorkerConfig)) (*notifyq.Worker, error) {
 	cfg := notifyq.WorkerConfig{
 		Client:      q.client,
@@ -133,9 +120,6 @@ func (q *queue) worker(t task, p notifyq.Provider, edits ...func(*notifyq.Worker
 	}
 	if t.Untuned {
 		cfg.BatchSize = 0
-	}
-	if t.Delivering > 0 {
-		cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Provider: slow{p, t.Delivering}}
 	}
 	if t.Limited {
 		cfg.RateLimits = []notifyq.RateLimit{{Max: 5, Window: time.Hour}}
@@ -157,14 +141,14 @@ func running(ctx context.Context, w *notifyq.Worker) (stop func() error) {
 	}
 }
 
-// drainNotifyq measures from the start of the workers until no due job is left in the queue.
+// drainNotifyq measures from the start of the worker until no due job is left in the queue.
 func drainNotifyq(ctx context.Context, t task) (figures, error) {
 	q, err := openQueue(ctx, t)
 	if err != nil {
 		return nil, err
 	}
 	defer q.pool.Close()
-	if err := q.fill(ctx, t, 0); err != nil {
+	if err := q.fill(ctx, t); err != nil {
 		return nil, err
 	}
 	if err := q.setRules(ctx, t); err != nil {
@@ -175,19 +159,17 @@ func drainNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	p := &counting{}
-	if t.Workers > 1 {
-		p = nil
-	}
-	m.start(ctx)
-	stop, err := q.startWorkers(ctx, t, p)
+	w, err := q.worker(t, p)
 	if err != nil {
 		return nil, err
 	}
+	m.start(ctx)
+	stop := running(ctx, w)
 	// This query uses the indexes: scanning the jobs that are due tomorrow would take a tenth of the measured time.
 	const left = `select exists (select from notifyq.notification_queue
 		                          where status = 0 and channel = 'EMAIL' and priority = 2 and next_attempt_at <= now())
 		or exists (select from notifyq.notification_queue where status = 1)`
-	if err := emptied(ctx, q.pool, left, func() bool { return p == nil || p.n.Load() >= int64(t.Jobs) }); err != nil {
+	if err := emptied(ctx, q.pool, left, func() bool { return p.n.Load() >= int64(t.Jobs) }); err != nil {
 		return nil, err
 	}
 	out := figures{}
@@ -198,59 +180,6 @@ func drainNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	return out, q.check(ctx, t)
-}
-
-// startWorkers runs one worker in this process or, if p is nil, t.Workers child processes.
-func (q *queue) startWorkers(ctx context.Context, t task, p *counting) (stop func() error, err error) {
-	if p != nil {
-		w, err := q.worker(t, p)
-		if err != nil {
-			return nil, err
-		}
-		return running(ctx, w), nil
-	}
-	t.Do = "notifyq worker"
-	ctx, cancel := context.WithCancel(ctx)
-	var all []*child
-	for range t.Workers {
-		c, err := startChild(ctx, t)
-		if err != nil {
-			cancel()
-			return nil, err
-		}
-		all = append(all, c)
-	}
-	return func() (err error) {
-		for _, c := range all {
-			_ = c.cmd.Process.Signal(syscall.SIGTERM)
-		}
-		for _, c := range all {
-			_, waited := c.wait(ctx)
-			err = errors.Join(err, waited)
-		}
-		cancel()
-		return err
-	}, nil
-}
-
-// workNotifyq runs one of several worker processes until it is stopped.
-func workNotifyq(ctx context.Context, t task) (figures, error) {
-	pool, err := openPool(ctx, t.DSN)
-	if err != nil {
-		return nil, err
-	}
-	defer pool.Close()
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
-	if err != nil {
-		return nil, err
-	}
-	q, p := &queue{pool, client}, &counting{}
-	w, err := q.worker(t, p)
-	if err != nil {
-		return nil, err
-	}
-	err = w.Run(ctx)
-	return figures{"jobs": float64(p.n.Load())}, err
 }
 
 // makePast fills a template database with preexisting jobs.

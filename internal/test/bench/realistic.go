@@ -30,7 +30,7 @@ func (q *queue) setRules(ctx context.Context, t task) error {
 		return err
 	}
 	if t.Gated {
-		if err := q.setPolicy(ctx, t); err != nil {
+		if err := q.setPolicy(ctx); err != nil {
 			return err
 		}
 	}
@@ -46,11 +46,25 @@ func (q *queue) setRules(ctx context.Context, t task) error {
 }
 
 // setPolicy stores the policy of gated jobs. Its quiet hours are checked for every job, but delay none.
-func (q *queue) setPolicy(ctx context.Context, t task) error {
+func (q *queue) setPolicy(ctx context.Context) error {
 	later := time.Now().AddDate(0, 0, 3).Weekday()
 	policy := notifyq.Policy{TimeZone: "UTC", QuietHours: []notifyq.QuietHours{{From: "21:00", Until: "08:00", Days: []time.Weekday{later}}}}
-	if t.CategoryMax > 0 {
-		policy.Limits = []notifyq.CategoryLimit{{Channel: notifyq.ChannelEmail, Max: t.CategoryMax, Window: time.Hour}}
-	}
 	return q.client.Policies().Set(ctx, "marketing", policy, notifyq.Operation{})
+}
+
+// fillSuppressions stores n entries that match no job. Their hashes arrive in random order, so the index that workers probe
+// is as large as in production.
+func (q *queue) fillSuppressions(ctx context.Context, n int) error {
+	if n == 0 {
+		return nil
+	}
+	_, err := q.pool.Exec(ctx, `
+		with secret as (insert into notifyq.suppression_secret (secret) values (sha256('bench')))
+		insert into notifyq.suppressions (id, address_hash, created_at, tenant, channel, category, reason, address)
+		select lpad(to_hex(i), 32, '0')::uuid, hashint4extended(i, 0), now(), '', 'EMAIL', '', 'bounce', 'gone-' || i || '@example.com'
+		  from generate_series(1, $1::integer) i`, n)
+	if err == nil {
+		_, err = q.pool.Exec(ctx, `vacuum analyze notifyq.suppressions`)
+	}
+	return err
 }

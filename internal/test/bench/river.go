@@ -48,8 +48,8 @@ func (m *messenger) Work(_ context.Context, job *river.Job[message]) error {
 
 // openRiver creates River's tables and a client tuned for throughput. On two cores, 2,000 workers with a
 // fetch cooldown of 2 ms performed best.
-func openRiver(ctx context.Context, t task, w *messenger) (*pgxpool.Pool, *river.Client[pgx.Tx], error) {
-	pool, err := openPool(ctx, t.DSN)
+func openRiver[T river.JobArgs](ctx context.Context, t task, w river.Worker[T]) (*pgxpool.Pool, *river.Client[pgx.Tx], error) {
+	pool, err := openPool(ctx, t)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -90,6 +90,8 @@ func fillRiver(ctx context.Context, t task, client *river.Client[pgx.Tx]) error 
 	return nil
 }
 
+const anyRiverJobLeft = "select exists (select from river_job where state <> 'completed')"
+
 func drainRiver(ctx context.Context, t task) (figures, error) {
 	w := &messenger{}
 	pool, client, err := openRiver(ctx, t, w)
@@ -109,8 +111,7 @@ func drainRiver(ctx context.Context, t task) (figures, error) {
 	if err := client.Start(ctx); err != nil {
 		return nil, err
 	}
-	const left = "select exists (select from river_job where state <> 'completed')"
-	if err := emptied(ctx, pool, left, func() bool { return w.n.Load() >= int64(t.Jobs) }); err != nil {
+	if err := emptied(ctx, pool, anyRiverJobLeft, func() bool { return w.n.Load() >= int64(t.Jobs) }); err != nil {
 		return nil, err
 	}
 	if err := m.stop(ctx, t.Jobs, out); err != nil {

@@ -14,7 +14,7 @@ func scheduleNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
-	return schedule(ctx, t, func() error { return q.fill(ctx, t, 0) }, func(ctx context.Context, i int) error {
+	return schedule(ctx, t, func() error { return q.fill(ctx, t) }, func(ctx context.Context, i int) error {
 		_, err := q.client.Schedule(ctx, notification(t, i))
 		return err
 	})
@@ -34,6 +34,8 @@ func scheduleRiver(ctx context.Context, t task) (figures, error) {
 }
 
 func schedule(ctx context.Context, t task, bulk func() error, one func(ctx context.Context, i int) error) (figures, error) {
+	startProfile()
+	defer stopProfile()
 	began := time.Now()
 	cpu := cpuTime()
 	if t.Clients == 0 {

@@ -40,7 +40,7 @@ func smtpNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
-	if err := q.fill(ctx, t, 0); err != nil {
+	if err := q.fill(ctx, t); err != nil {
 		return nil, err
 	}
 	return measureSMTP(ctx, t, func(relay *smtpRelay) error {
@@ -70,11 +70,13 @@ func smtpPlain(ctx context.Context, t task) (figures, error) {
 
 // measureSMTP times send, including its connection setup, against a new relay.
 func measureSMTP(ctx context.Context, t task, send func(*smtpRelay) error) (figures, error) {
-	relay, err := startRelay(ctx, t.Secure)
+	relay, err := startRelay(ctx, t.Secure, smtpRoundTrip, func(string, []byte) {})
 	if err != nil {
 		return nil, err
 	}
 	defer relay.Close()
+	startProfile()
+	defer stopProfile()
 	began := time.Now()
 	if err := send(relay); err != nil {
 		return nil, err

@@ -1,13 +1,12 @@
 package main
 
 import (
-	"bytes"
+	"bufio"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"net"
 	"net/http/httptest"
-	"net/textproto"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -17,20 +16,23 @@ import (
 
 const smtpRoundTrip = 30 * time.Millisecond
 
-// smtpRelay is a distant SMTP server that counts and discards mail.
+// smtpRelay is an SMTP server that counts and discards mail.
 type smtpRelay struct {
 	net.Listener
 	client             smtp.Config
 	tls                *tls.Config
+	delay              time.Duration                // added to each round trip
+	receive            func(to string, data []byte) // must not keep data
 	connections, mails atomic.Int64
 }
 
-func startRelay(ctx context.Context, secure bool) (*smtpRelay, error) {
+func startRelay(ctx context.Context, secure bool, delay time.Duration, receive func(to string, data []byte)) (*smtpRelay, error) {
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	r := &smtpRelay{Listener: ln, client: smtp.Config{Host: "127.0.0.1", Port: ln.Addr().(*net.TCPAddr).Port, From: smtpSender}}
+	r := &smtpRelay{Listener: ln, delay: delay, receive: receive}
+	r.client = smtp.Config{Host: "127.0.0.1", Port: ln.Addr().(*net.TCPAddr).Port, From: smtpSender}
 	if secure {
 		https := httptest.NewTLSServer(nil) // only for its certificate
 		https.Close()
@@ -40,44 +42,50 @@ func startRelay(ctx context.Context, secure bool) (*smtpRelay, error) {
 		r.client.TLS, r.client.TLSConfig = smtp.TLSStartTLS, &tls.Config{RootCAs: roots, ServerName: r.client.Host}
 		r.client.Username, r.client.Password = "bench", "password"
 	}
-	go func() {
-		for {
-			conn, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			r.connections.Add(1)
-			go r.serve(conn)
-		}
-	}()
+	go acceptAll(ln, r.serve)
 	return r, nil
 }
 
-func (r *smtpRelay) serve(socket net.Conn) {
-	conn := delayedConn{socket, make(chan packet, 64)}
-	go conn.forward()
-	defer close(conn.packets)
-	text := textproto.NewConn(conn)
-	reply := func(line string) { _ = text.PrintfLine("%s", line) } // the next read reports a failure
+func (r *smtpRelay) serve(conn net.Conn) {
+	r.connections.Add(1)
+	if r.delay > 0 {
+		conn = delayWrites(conn, r.delay)
+	}
+	defer conn.Close()
+	in, out := bufio.NewReaderSize(conn, 64<<10), bufio.NewWriter(conn)
+	reply := func(line string) { // the next read reports a failure
+		_, _ = out.WriteString(line + "\r\n")
+		if in.Buffered() == 0 { // pipelined commands are answered together
+			_ = out.Flush()
+		}
+	}
+	var to string
+	var data []byte
 	reply("220 relay")
 	for {
-		line, err := text.ReadLine()
+		line, err := in.ReadString('\n')
 		if err != nil {
 			return
 		}
-		switch verb, _, _ := strings.Cut(line, " "); verb {
+		switch verb, argument, _ := strings.Cut(strings.TrimSpace(line), " "); verb {
 		case "EHLO":
 			reply("250-relay\r\n250-PIPELINING\r\n250-STARTTLS\r\n250 AUTH PLAIN")
 		case "STARTTLS":
 			reply("220 ready")
-			text = textproto.NewConn(tls.Server(conn, r.tls))
+			secure := tls.Server(conn, r.tls)
+			in.Reset(secure)
+			out.Reset(secure)
 		case "AUTH":
 			reply("235 ok")
+		case "RCPT":
+			to, _, _ = strings.Cut(strings.TrimPrefix(argument, "TO:<"), ">")
+			reply("250 ok")
 		case "DATA":
 			reply("354 continue")
-			if _, err := text.ReadDotBytes(); err != nil {
+			if data, err = appendData(data[:0], in); err != nil {
 				return
 			}
+			r.receive(to, data)
 			r.mails.Add(1)
 			reply("250 queued")
 		case "QUIT":
@@ -88,26 +96,16 @@ func (r *smtpRelay) serve(socket net.Conn) {
 	}
 }
 
-// delayedConn delays each write by smtpRoundTrip without blocking the writer, as a network does.
-type delayedConn struct {
-	net.Conn
-	packets chan packet
-}
-
-type packet struct {
-	data []byte
-	due  time.Time
-}
-
-func (c delayedConn) Write(p []byte) (int, error) {
-	c.packets <- packet{bytes.Clone(p), time.Now().Add(smtpRoundTrip)}
-	return len(p), nil
-}
-
-func (c delayedConn) forward() {
-	defer c.Close()
-	for p := range c.packets {
-		time.Sleep(time.Until(p.due))
-		_, _ = c.Conn.Write(p.data)
+// appendData reads a message. textproto's reader works byte by byte, which would take CPU time from the contender.
+func appendData(data []byte, in *bufio.Reader) ([]byte, error) {
+	for {
+		line, err := in.ReadSlice('\n')
+		if err != nil || string(line) == ".\r\n" {
+			return data, err
+		}
+		if line[0] == '.' {
+			line = line[1:]
+		}
+		data = append(data, line...)
 	}
 }

@@ -88,12 +88,15 @@ func (r *result) judge(t target) string {
 		return ""
 	}
 	ratio := mine / other
-	if r.least {
-		ratio = other / mine
-	}
 	name := of + " / " + t.to
 	if t.figure != "" {
 		name += ", " + t.figure
+	}
+	if t.atMost > 0 {
+		return fmt.Sprintf("%s: %.2f, target at most %.2f%s", name, ratio, t.atMost, missed(ratio > t.atMost))
+	}
+	if r.least {
+		ratio = other / mine
 	}
 	return fmt.Sprintf("%s: %.2f, target at least %.2f%s", name, ratio, t.atLeast, missed(ratio < t.atLeast))
 }

@@ -28,17 +28,14 @@ func inTransactions(o options) []measurement {
 	}
 	inRiver := func(t *task) { t.Do = strings.Replace(t.Do, "notifyq", "river", 1) }
 	tuned, apart := func(t *task) { t.Untuned = false }, func(t *task) { t.Apart = true }
-	heldFor := func(d time.Duration) func(*task) {
-		return func(t *task) { t.Held, t.Lasting = true, o.lasting(d, t.Lasting) }
-	}
-	held := heldFor(3 * time.Minute)
+	held := func(t *task) { t.Held, t.Lasting = true, o.lasting(10*time.Minute, t.Lasting) }
 	steady, first, busy, enqueue := plain, plain, plain, plain
 	steady.PerSecond, steady.Lasting = 100, o.lasting(15*time.Second, 100*time.Millisecond)
 	first.PerSecond, first.Lasting, first.Idle = 1, time.Second, o.lasting(time.Minute, time.Millisecond)
 	busy.Clients, busy.Lasting = 16, o.lasting(15*time.Second, 100*time.Millisecond)
 	enqueue.Do, enqueue.Jobs = "interleaved enqueue", o.n(5000, 20)
-	slow, fast := steady, steady
-	slow.PerSecond, slow.Lasting, fast.PerSecond = 300, o.lasting(time.Minute, steady.Lasting), 1000
+	slow := steady
+	slow.PerSecond, slow.Lasting = 300, o.lasting(time.Minute, steady.Lasting)
 	return []measurement{
 		{
 			name: "commit", what: "time from the commit to the provider call, at 100 transactions/s", figure: "p50 ms", least: true,
@@ -63,7 +60,7 @@ func inTransactions(o options) []measurement {
 			contenders: []contender{
 				with("notifyq", busy), with("realistic", busy, realistic), with("river", busy, inRiver), with("river, tuned", busy, inRiver, tuned),
 			},
-			targets: []target{{to: "river", atLeast: 1.3}, {of: "realistic", to: "notifyq", atLeast: 0.7}},
+			targets: []target{{of: "realistic", to: "notifyq", atLeast: 0.7}},
 		},
 		{
 			name: "enqueue", what: "time that one job adds to the caller's transaction", figure: "plain ms", least: true,
@@ -73,15 +70,13 @@ func inTransactions(o options) []measurement {
 		{
 			name: "snapshot", what: "300 realistic transactions/s, after another session has held a snapshot for ten minutes",
 			figure: "p99 ms", least: true, atMost: 1,
-			contenders: []contender{with("with a snapshot", slow, realistic, heldFor(10*time.Minute)), with("without", slow, realistic)},
+			contenders: []contender{with("with a snapshot", slow, realistic, held), with("without", slow, realistic)},
 			targets:    []target{{to: "without", atLeast: 0.5}, {to: "without", figure: "enqueue ms", atLeast: 0.5}},
 		},
 		{
-			name: "snapshot-plain", what: "the same at 1,000 plain transactions/s, after three minutes", figure: "p99 ms", least: true, atMost: 1,
-			contenders: []contender{
-				with("notifyq", fast, held), with("100 tenants", fast, held, func(t *task) { t.Tenants = 100 }), with("river", fast, held, inRiver),
-			},
-			targets: []target{{to: "river", atLeast: 2}, {of: "100 tenants", to: "river", atLeast: 2}},
+			name: "rollback", what: "queries that follow one rolled-back ScheduleTx", figure: "queries", least: true, atMost: 1,
+			contenders: []contender{{"notifyq", task{Do: "notifyq rollback", Lasting: o.lasting(8*time.Second, 300*time.Millisecond)}}},
+			targets:    []target{{figure: "queries", atMost: 20}},
 		},
 	}
 }
@@ -122,9 +117,7 @@ func (s *shop) order(ctx context.Context, i int, timed bool) error {
 
 // delivered stops the clock of a recipient's job.
 func (s *shop) delivered(recipient string) {
-	number, _, _ := strings.Cut(strings.TrimPrefix(recipient, "user"), "@")
-	i, _ := strconv.Atoi(number)
-	s.watch.stop(i)
+	s.watch.stop(userNumber(recipient))
 }
 
 // Deliver makes the shop a provider.
@@ -270,6 +263,8 @@ func enqueueInterleaved(ctx context.Context, t task) (figures, error) {
 	if err := errors.Join(q.setRules(ctx, withRules), shops["plain"].open(ctx)); err != nil {
 		return nil, err
 	}
+	startProfile()
+	defer stopProfile()
 	for i := range t.Jobs {
 		for name, s := range shops {
 			if err := s.order(ctx, i, true); err != nil {

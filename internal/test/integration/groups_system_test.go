@@ -11,7 +11,6 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// The benchmark's group measurement has the waits.
 func TestSystemOtherJobsOvertakeALargeGroupThatIsStopped(t *testing.T) {
 	t.Parallel()
 	for name, stop := range map[string]func(*bundle){

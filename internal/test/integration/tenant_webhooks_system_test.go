@@ -18,7 +18,7 @@ import (
 )
 
 // Each tenant has one endpoint. The hanging ones start with a backlog, so that they take all the capacity they can get.
-// Their requests outlast the test, so the other events must pass them. The benchmark's webhooks measurement has the delays.
+// Their requests outlast the test, so the other events must pass them.
 func TestSystemTenantWebhooksWithHangingEndpoints(t *testing.T) {
 	t.Parallel()
 	const endpoints, hanging, backlog = 300, 100, 20
