@@ -91,14 +91,6 @@ func (s *Store) expand(sql string, parts ...string) string {
 	return s.expander.Replace(text)
 }
 
-// Hot holds the statements that every job pays for and their preludes, for benchmarks.
-type Hot struct{ Begin, Pin, Claim, PinSent, Sent string }
-
-// Hot returns the rendered hot statements.
-func (s *Store) Hot() Hot {
-	return Hot{Begin: beginSQL, Pin: pinSQL, Claim: s.sql(claimSQL), PinSent: hashedSQL, Sent: s.sql(sentSQL)}
-}
-
 // The states of a job, as the database stores them.
 const (
 	StatusPending int16 = iota
