@@ -24,19 +24,19 @@ type inboxCaps struct {
 // An allowance is how many items this process may store without counting, while the cap stays the same.
 type allowance struct{ limit, left int64 }
 
-const inboxRoomSQL = `select coalesce(@cap_room($1::text, 'inboxItems'), 0)`
+const (
+	// inboxCapSQL is the cap of the tenant $1, as cap_room() finds it, or 0.
+	inboxCapSQL = `coalesce((
+           select (l.options ->> 'inboxItems')::bigint from @tenant_limits l
+            where $1 <> '' and l.tenant = any(array[$1, ''])
+              and (jsonb_exists(l.options, 'inboxItems') or jsonb_exists(l.options -> 'exempt', 'inboxItems'))
+            order by l.tenant desc limit 1), 0)`
+	inboxRoomSQL = `select coalesce(@cap_room($1::text, 'inboxItems'), 0)`
+)
 
 // check returns a *store.CapError if the items that q has just stored do not fit.
-func (caps *inboxCaps) check(ctx context.Context, c *Client, q store.Querier, items int64) error {
-	if items == 0 || c.tenant == "" {
-		return nil
-	}
-	limits, err := c.core.Store.LimitsOfTenants(ctx, q, []string{c.tenant})
-	if err != nil || len(limits) == 0 {
-		return err
-	}
-	limit := limits[0].InboxItems
-	if limit == 0 || caps.take(c.tenant, limit, items) {
+func (caps *inboxCaps) check(ctx context.Context, c *Client, q store.Querier, limit, items int64) error {
+	if items == 0 || limit == 0 || caps.take(c.tenant, limit, items) {
 		return nil
 	}
 	var room int64

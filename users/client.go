@@ -187,27 +187,20 @@ func (c *Client) write(ctx context.Context, what string, do func(q store.Querier
 
 // atomically is write without the check for a purge.
 func (c *Client) atomically(ctx context.Context, what string, do func(q store.Querier) error) error {
-	if c.broken != nil || c.joined() {
-		return c.read(ctx, what, func(q store.Querier) error { return inSavepoint(ctx, q, do) })
-	}
-	return c.mapError(what, dbpool.InTx(ctx, c.pool, c.core.Store, do))
+	return c.inUnit(ctx, what, nil, func(u *store.Unit) error { return do(u) })
 }
 
-func inSavepoint(ctx context.Context, q store.Querier, do func(q store.Querier) error) error {
-	if _, err := q.Exec(ctx, `savepoint notifyq_users`); err != nil {
-		return err
-	}
-	err := do(q)
-	// The caller may commit after ctx has ended, so the savepoint must be resolved regardless.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-	defer cancel()
-	if err != nil {
-		if _, failed := q.Exec(ctx, `rollback to savepoint notifyq_users`); failed != nil {
+// inUnit is atomically for a call that defers statements, or starts with shared advisory locks.
+func (c *Client) inUnit(ctx context.Context, what string, sharedLocks []string, do func(u *store.Unit) error) error {
+	return c.read(ctx, what, func(q store.Querier) error {
+		if c.joined() {
+			return store.Atomically(ctx, q, sharedLocks, do)
+		}
+		if err := c.core.Store.Detect(ctx, q); err != nil {
 			return err
 		}
-	}
-	_, failed := q.Exec(ctx, `release savepoint notifyq_users`)
-	return cmp.Or(err, failed)
+		return dbpool.RetryConflicts(ctx, func() error { return store.Atomically(ctx, q, sharedLocks, do) })
+	})
 }
 
 func (c *Client) mapError(what string, err error) error {

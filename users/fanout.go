@@ -6,13 +6,18 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"maps"
+	"math"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
@@ -22,10 +27,11 @@ import (
 // exceed one batch.
 type fanOut struct {
 	c           *Client
-	q           store.Querier
+	q           *store.Unit
 	n           *Notice
 	fingerprint []byte
 	secrets     []byte // an unkeyed hash of sensitive contents, which must not be stored
+	contended   bool   // an earlier attempt ended with errRaced
 
 	now       time.Time // by the database clock
 	category  Category
@@ -36,7 +42,9 @@ type fanOut struct {
 	reused    bool         // somebody had a different notice with the key
 	replaces  bool         // it is the first call of a notice with Replace
 	outdated  bool         // a newer notice has replaced it
-	retracted bool
+	retracted bool         // stays right until the transaction ends
+	raced     bool         // see errRaced
+	inboxCap  int64
 	payloads  payloads
 
 	jobIDs, fallbackIDs []uuid.UUID
@@ -50,6 +58,7 @@ type addressee struct {
 	ref      uuid.UUID
 	contacts []contact // newest first
 	replayed bool
+	moved    bool   // has past addresses
 	hash     []byte // see sensitiveHash
 
 	notice            uuid.UUID
@@ -73,12 +82,12 @@ const unreachedMark = "\n"
 func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 
 func (f *fanOut) run(ctx context.Context) error {
-	err := f.checkRetracted(ctx)
-	if err == nil {
-		err = f.load(ctx)
-	}
+	err := f.load(ctx)
 	if err != nil || f.retracted {
 		return err
+	}
+	if f.q.OldSnapshot {
+		f.probeMarks()
 	}
 	err = f.addVersion(ctx)
 	if err == nil && (len(f.fresh) > 0 || f.replaces) { // expand also validates the times
@@ -110,7 +119,20 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if len(f.fresh) == 0 {
 		return nil
 	}
-	if err := f.record(ctx); err != nil || len(f.fresh) == 0 {
+	return f.store(ctx)
+}
+
+// errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified.
+var errRaced = errors.New("a concurrent call stored the notice")
+
+// maxOptimistic is the largest audience whose records and jobs share a round trip. A larger one costs too much to store twice.
+const maxOptimistic = 20
+
+// store writes what plan has chosen.
+func (f *fanOut) store(ctx context.Context) error {
+	if !f.contended && len(f.fresh) <= maxOptimistic {
+		f.deferRecords()
+	} else if err := f.record(ctx); err != nil {
 		return err
 	}
 	var items int64
@@ -119,10 +141,17 @@ func (f *fanOut) expand(ctx context.Context) error {
 			items++
 		}
 	}
-	if err := f.c.inboxCaps.check(ctx, f.c, f.q, items); err != nil {
-		return err
+	err := f.c.inboxCaps.check(ctx, f.c, f.q, f.inboxCap, items)
+	if err == nil {
+		err = f.schedule(ctx)
 	}
-	if err := f.schedule(ctx); err != nil || f.rejected == 0 {
+	if err == nil {
+		err = f.q.Flush(ctx) // there may have been no job
+	}
+	if f.raced { // a replay is exempt from refusals too
+		return errRaced
+	}
+	if err != nil || f.rejected == 0 {
 		return err
 	}
 	return f.recordRefusals(ctx)
@@ -155,19 +184,30 @@ const (
 	noticeCategorySQL = `
 select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL + `) from @user_categories c where c.name = any($1::text[])`
 
-	addresseesSQL = `
-select u.id, u.ref, u.name, u.locale, u.time_zone, u.secret, ` + contactsSQL + `, n.fingerprint, n.sensitive_hash
-  from unnest($2::text[]) x (id)
- cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id and not u.erasing for key share) u
+	// audienceSQL is all that most notices need to read. It returns a row for each known user, or one with an empty ID.
+	audienceSQL = `
+select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
+       u.secret, n.fingerprint, n.sensitive_hash, ` + contactsSQL + `,
+       array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, round(extract(epoch from p.changed_at) * 1000000))
+               from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
+       exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0)
+  from (select exists (select from @tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
+               exists (select from @user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
+               coalesce((select c.definition::text from @user_categories c where c.name = $4::text), '') as definition,
+               exists (select from @category_policies p where p.category = $4 and ` + isEssentialSQL + `) as essential,
+               ` + inboxCapSQL + ` as inbox_cap offset 0) h
+  left join lateral (
+      select u.* from unnest($2::text[]) x (id)
+       cross join lateral (select * from @users u where not h.purging and u.tenant = $1 and u.id = x.id and not u.erasing for key share) u
+      offset 0) u on true
   left join lateral (select * from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = $3 offset 0) n on true`
 )
 
-func (f *fanOut) loadCategory(ctx context.Context) (declared bool, err error) {
+func (f *fanOut) loadCategory(ctx context.Context) error {
 	var definition string
-	err = f.c.query(ctx, f.q, noticeCategorySQL, []any{[]string{f.n.Category}}, []any{&f.now, &definition, &f.essential}, func() error {
+	return f.c.query(ctx, f.q, noticeCategorySQL, []any{[]string{f.n.Category}}, []any{&f.now, &definition, &f.essential}, func() error {
 		return json.Unmarshal([]byte(definition), &f.category)
 	})
-	return definition != "", err
 }
 
 // differs compares the notice with a user's record. Releases before 0.5.0 stored no hash of sensitive contents.
@@ -175,21 +215,25 @@ func (f *fanOut) differs(a *addressee, fingerprint, hash []byte) bool {
 	return !bytes.Equal(fingerprint, f.fingerprint) || len(hash) > 0 && !bytes.Equal(hash, a.hash)
 }
 
-// load reads the category and locks the users.
+// load reads the category and locks the users. Its snapshot is taken after the locks of stripesOf.
 func (f *fanOut) load(ctx context.Context) error {
-	c := f.c
-	declared, err := f.loadCategory(ctx)
-	if err != nil {
-		return err
-	}
-	f.known = make(map[string]*addressee, len(f.n.To))
+	f.known, f.chosen = make(map[string]*addressee, len(f.n.To)), map[uuid.UUID]choices{}
 	var row addressee
-	var contacts []string
+	var purging bool
+	var definition string
+	var contacts, preferences []string
 	var secret, earlier, hash []byte
-	targets := []any{&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &contacts, &earlier, &hash}
-	ids := slices.Compact(slices.Sorted(slices.Values(f.n.To)))
-	err = c.query(ctx, f.q, addresseesSQL, []any{c.tenant, ids, f.n.Key}, targets, func() error {
+	targets := []any{
+		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.inboxCap,
+		&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &earlier, &hash, &contacts, &preferences, &row.moved,
+	}
+	ids, marks := slices.Compact(slices.Sorted(slices.Values(f.n.To))), f.n.marks()
+	err := f.c.query(ctx, f.q, audienceSQL, []any{f.c.tenant, ids, f.n.Key, f.n.Category, marks[0][0], marks[1]}, targets, func() error {
+		if row.ID == "" {
+			return nil
+		}
 		a := row
+		f.chosen[a.ref] = parseChoices(preferences)
 		a.contacts, a.replayed, f.known[a.ID] = parseContacts(contacts), earlier != nil, &a
 		if a.hash = f.sensitiveHash(secret); !a.replayed {
 			f.fresh = append(f.fresh, &a)
@@ -201,9 +245,12 @@ func (f *fanOut) load(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
+	case purging:
+		return store.ErrTenantPurging
 	case f.reused:
 		return notifyq.ErrKeyReused
-	case declared:
+	case definition != "":
+		return json.Unmarshal([]byte(definition), &f.category)
 	case len(f.fresh) == len(f.known):
 		return invalid("Category", "must be declared before it is used")
 	default: // a repeat after the category was deleted
@@ -212,15 +259,31 @@ func (f *fanOut) load(ctx context.Context) error {
 	return nil
 }
 
-func (f *fanOut) loadChoices(ctx context.Context) (err error) {
-	if f.essential {
+func parseChoices(lines []string) choices {
+	all := make(choices, len(lines))
+	for i, line := range lines {
+		fields := strings.Split(line, "\t")
+		all[i] = choice{subject: subject{fields[0], notifyq.Channel(fields[1])}, enabled: fields[2] == "true"}
+		if micros, err := strconv.ParseFloat(fields[3], 64); err == nil && !math.IsInf(micros, 0) {
+			all[i].at = time.UnixMicro(int64(micros))
+		}
+	}
+	return all
+}
+
+// loadChoices completes the choices of users who may have unsubscribed at a past address.
+func (f *fanOut) loadChoices(ctx context.Context) error {
+	var refs []uuid.UUID
+	for _, a := range f.fresh {
+		if a.moved {
+			refs = append(refs, a.ref)
+		}
+	}
+	if f.essential || refs == nil {
 		return nil
 	}
-	refs := make([]uuid.UUID, len(f.fresh))
-	for i, a := range f.fresh {
-		refs[i] = a.ref
-	}
-	f.chosen, err = f.c.loadChoices(ctx, f.q, refs...)
+	chosen, err := f.c.loadChoices(ctx, f.q, refs...)
+	maps.Copy(f.chosen, chosen)
 	return err
 }
 
@@ -287,11 +350,11 @@ select x.ref, n.fingerprint, n.sensitive_hash from unnest($2::text[]) x (ref)
  cross join lateral (select * from @user_notices n where n.tenant = $1 and n.ref = x.ref::uuid and n.key = $3 offset 0) n`
 )
 
-// record stores the replay records and inbox items. It drops the users who get nothing, or whom a concurrent call has notified.
-func (f *fanOut) record(ctx context.Context) error {
-	c := f.c
+// deferRecords queues the replay records and inbox items, and drops the users who get nothing. Once the statement has run, lost
+// has the users whom a concurrent call has notified, by ref.
+func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 	var rows columns
-	lost := make(map[string]*addressee, len(f.fresh))
+	lost = make(map[string]*addressee, len(f.fresh))
 	for _, a := range f.fresh {
 		shown, scheduled := string(a.item), ""
 		if a.createdAt.After(f.now) {
@@ -306,18 +369,30 @@ func (f *fanOut) record(ctx context.Context) error {
 			shown, scheduled, hash, string(channels))
 	}
 	f.fresh = slices.DeleteFunc(f.fresh, (*addressee).getsNothing)
-	var ref string
-	err := c.query(ctx, f.q, recordNoticesSQL, rows.args(c.tenant, f.n.Category, f.fingerprint), []any{&ref}, func() error {
-		delete(lost, ref)
-		return nil
+	f.q.Defer(f.c.qualify(recordNoticesSQL), rows.args(f.c.tenant, f.n.Category, f.fingerprint), func(stored pgx.Rows) error {
+		refs, err := pgx.CollectRows(stored, pgx.RowTo[string])
+		for _, ref := range refs {
+			delete(lost, ref)
+		}
+		f.raced = err == nil && len(lost) > 0
+		return err
 	})
-	if err != nil || len(lost) == 0 {
+	return lost
+}
+
+// record stores the records at once, and drops the users whom a concurrent call has notified.
+func (f *fanOut) record(ctx context.Context) error {
+	c, lost := f.c, f.deferRecords()
+	err := f.q.Flush(ctx)
+	if err != nil || !f.raced {
 		return err
 	}
+	f.raced = false
 	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool {
 		a.replayed = lost[a.ref.String()] != nil
 		return a.replayed
 	})
+	var ref string
 	var earlier, hash []byte
 	err = c.query(ctx, f.q, earlierNoticesSQL, []any{c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key}, []any{&ref, &earlier, &hash}, func() error {
 		f.reused = f.reused || f.differs(lost[ref], earlier, hash)

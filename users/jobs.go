@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/notifyq/notifyq"
 )
 
@@ -125,7 +123,7 @@ func (f *fanOut) schedule(ctx context.Context) error {
 			}
 			batch, size = append(batch, n), size+expanded
 		}
-		results, err := f.store(ctx, batch)
+		results, err := f.c.queue.ScheduleManyTx(ctx, f.q, batch)
 		if err != nil {
 			return err
 		}
@@ -163,13 +161,6 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 	payload, more, err := f.payloads.of(&a.User, to, nil)
 	n.Fallback = &notifyq.Fallback{After: via.FallbackAfter, Channel: to.channel, Recipient: to.address, Payload: payload}
 	return n, size + more, err
-}
-
-func (f *fanOut) store(ctx context.Context, batch []notifyq.Notification) ([]notifyq.Scheduled, error) {
-	if tx, ok := f.q.(pgx.Tx); ok {
-		return f.c.queue.ScheduleManyTx(ctx, tx, batch)
-	}
-	return f.c.queue.ScheduleManySQLTx(ctx, f.c.sqlTx, batch)
 }
 
 // accept records a job's result, and returns the jobs to store next. If only a contact was refused, the others take its place:

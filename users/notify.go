@@ -6,6 +6,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -86,11 +87,16 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		sum := sha256.Sum256(n.appendContents(nil))
 		secrets = sum[:]
 	}
-	var f *fanOut
-	err := c.write(ctx, "notify", func(q store.Querier) error {
-		f = &fanOut{c: c, q: q, n: &n, fingerprint: fingerprint, secrets: secrets}
+	f := &fanOut{}
+	attempt := func(u *store.Unit) error {
+		f = &fanOut{c: c, q: u, n: &n, fingerprint: fingerprint, secrets: secrets, contended: f.contended}
 		return f.run(ctx)
-	})
+	}
+	err := c.inUnit(ctx, "notify", c.stripesOf(&n), attempt)
+	if errors.Is(err, errRaced) {
+		f.contended = true
+		err = c.inUnit(ctx, "notify", c.stripesOf(&n), attempt)
+	}
 	if err != nil {
 		return Result{}, err
 	}

@@ -252,8 +252,9 @@ func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
 }
 
 const essentialNamesSQL = `
-select p.category from @category_policies p
- where not p.override and p.tenant = '' and p.category = any($1::text[]) and p.rules ->> 'essential' = 'true'`
+select p.category from @category_policies p where p.category = any($1::text[]) and ` + isEssentialSQL
+
+const isEssentialSQL = `not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true'`
 
 // defaultPreferences returns an entry for each declared channel. It adds one for linked if that is set and is not declared,
 // because a link must keep working after its category has changed.

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"time"
 
@@ -224,8 +223,6 @@ const (
 
 	oldSnapshotSQL    = `current_setting('transaction_isolation') in ('repeatable read', 'serializable')`
 	excludeNoticesSQL = `select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text, ` + oldSnapshotSQL + `, statement_timestamp()`
-	shareNoticesSQL   = `
-select pg_advisory_xact_lock_shared(hashtextextended(name, 0))::text, ` + oldSnapshotSQL + ` from unnest($1::text[]) name`
 
 	staleSnapshotSQL = `do $$ begin raise serialization_failure using message = 'the notice was stored by a concurrent transaction'; end $$`
 )
@@ -233,6 +230,15 @@ select pg_advisory_xact_lock_shared(hashtextextended(name, 0))::text, ` + oldSna
 func (c *Client) stripe(name string) string {
 	sum := sha256.Sum256([]byte(c.tenant + "\n" + name))
 	return fmt.Sprintf("notifyq notices\n%s\n%04d", c.prefix, binary.BigEndian.Uint16(sum[:])%noticeStripes)
+}
+
+// stripesOf returns the locks that Notify shares, in lock order.
+func (c *Client) stripesOf(n *Notice) []string {
+	if n.Group == "" {
+		return []string{c.stripe(n.Key)}
+	}
+	key, group := c.stripe(n.Key), c.stripe(n.Group)
+	return []string{min(key, group), max(key, group)}
 }
 
 // checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.
@@ -280,49 +286,29 @@ func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (ids
 
 // A mark says that a key was retracted, either in one group or in all. Like a version, it is a row of user_notices with hashes
 // for its ref and key. It lasts as long as the notice's other rows.
-const (
-	addMarksSQL = `
+const addMarksSQL = `
 insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
 select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at::timestamptz, x.due_at::timestamptz
   from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
 on conflict (tenant, ref, key) do nothing`
-
-	findMarksSQL = `
-select true from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
- cross join lateral (select from @user_notices n where n.tenant = $1 and n.ref = x.ref::uuid and n.key = x.key offset 0) n`
-)
 
 func addMark(marks *columns, key, group string, due time.Time) {
 	ref, scope := sha256.Sum256([]byte("retracted\n"+key)), sha256.Sum256([]byte(group))
 	marks.add(uuid.UUID(ref[:16]).String(), hex.EncodeToString(scope[:16]), due.UTC().Format(time.RFC3339Nano))
 }
 
-var errUndo = errors.New("undo")
-
-// checkRetracted sets f.retracted, which stays right until the transaction ends.
-func (f *fanOut) checkRetracted(ctx context.Context) error {
-	c, n := f.c, f.n
-	var marks columns
-	addMark(&marks, n.Key, "", time.Time{})
-	stripes := []string{c.stripe(n.Key)}
-	if n.Group != "" {
+// marks returns the marks that would retract the notice. They have the same ref.
+func (n *Notice) marks() (marks columns) {
+	if addMark(&marks, n.Key, "", time.Time{}); n.Group != "" {
 		addMark(&marks, n.Key, n.Group, time.Time{})
-		stripes = []string{min(stripes[0], c.stripe(n.Group)), max(stripes[0], c.stripe(n.Group))}
 	}
-	var oldSnapshot bool
-	err := c.query(ctx, f.q, shareNoticesSQL, []any{stripes}, []any{nil, &oldSnapshot}, nil)
-	if err == nil {
-		err = c.query(ctx, f.q, findMarksSQL, marks.args(c.tenant), []any{&f.retracted}, nil)
-	}
-	if err != nil || f.retracted || !oldSnapshot {
-		return err
-	}
-	// Inserting a mark causes a serialization failure if the snapshot has missed it.
-	err = inSavepoint(ctx, f.q, func(q store.Querier) error {
-		return cmp.Or(c.exec(ctx, q, addMarksSQL, marks.args(c.tenant)...), errUndo)
-	})
-	if errors.Is(err, errUndo) {
-		return nil
-	}
-	return err
+	return marks
+}
+
+// probeMarks causes a serialization failure if the snapshot has missed a mark, by inserting it.
+func (f *fanOut) probeMarks() {
+	f.q.Defer(`savepoint notifyq_marks`, nil, nil)
+	f.q.Defer(f.c.qualify(addMarksSQL), f.n.marks().args(f.c.tenant), nil)
+	f.q.Defer(`rollback to savepoint notifyq_marks`, nil, nil)
+	f.q.Defer(`release savepoint notifyq_marks`, nil, nil)
 }

@@ -53,19 +53,14 @@ func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID
 	if err != nil || len(due) == 0 {
 		return err
 	}
-	show := func(q store.Querier) error { return c.showItems(ctx, q, refs, due) }
-	if q == store.Querier(c.pool) {
-		err = store.InTx(ctx, c.pool, show)
-	} else {
-		err = inSavepoint(ctx, q, show)
-	}
+	err = store.Atomically(ctx, q, nil, func(u *store.Unit) error { return c.showItems(ctx, u, refs, due) })
 	if store.IsReadOnly(err) {
 		return nil
 	}
 	return err
 }
 
-func (c *Client) showItems(ctx context.Context, q store.Querier, refs []uuid.UUID, due []dueItem) error {
+func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID, due []dueItem) error {
 	chosen, err := c.loadChoices(ctx, q, refs...)
 	if err != nil {
 		return err
@@ -76,7 +71,7 @@ func (c *Client) showItems(ctx context.Context, q store.Querier, refs []uuid.UUI
 		f := byCategory[item.category]
 		if f == nil {
 			f = &fanOut{c: c, q: q, n: &Notice{Category: item.category}, chosen: chosen}
-			if _, err := f.loadCategory(ctx); err != nil {
+			if err := f.loadCategory(ctx); err != nil {
 				return err
 			}
 			byCategory[item.category] = f

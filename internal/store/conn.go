@@ -190,6 +190,7 @@ func rollBack(ctx context.Context, conn *pgx.Conn, cause error) error {
 	if conn.IsClosed() {
 		return cause
 	}
+	clear(traitsOf(conn).prepared) // pgx may have dropped them
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	if _, err := conn.Exec(ctx, `rollback`); err != nil {
@@ -228,6 +229,9 @@ type connTraits struct {
 	textual bool // uses the text format
 	since17 bool // PostgreSQL 17 or later
 	since   time.Time
+
+	uncached bool            // prepares every statement again
+	prepared map[string]bool // see Unit
 }
 
 const traitsKey = "notifyq: traits"
@@ -241,6 +245,8 @@ func traitsOf(conn *pgx.Conn) connTraits {
 			textual: mode == pgx.QueryExecModeExec || mode == pgx.QueryExecModeSimpleProtocol,
 			since17: major(conn.PgConn().ParameterStatus("server_version")) >= 17,
 			since:   time.Now(),
+
+			uncached: mode == pgx.QueryExecModeDescribeExec, prepared: map[string]bool{},
 		}
 		data[traitsKey] = is
 	}

@@ -53,17 +53,28 @@ const durabilityWriteSQL = `pg_logical_emit_message(true, 'notifyq', '')`
 //
 // Plans do not depend on parameters, so they are generic and cached. Replanning the claim and record statements took a
 // tenth of the server's time at 100 jobs per second. The settings are transaction-local, so they are safe with
-// PgBouncer. A caller's transaction gets them only for one statement; see queryPinned.
-const pinSQL = `select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+// PgBouncer. A caller's transaction gets them only for one statement or Unit; see queryPinned.
+const pinSQL = `select ` + planSettingsSQL
+
+const planSettingsSQL = `set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', ` + planModeSQL + `, true)`
 
-// keepPlansSQL and restorePlansSQL preserve the settings that pinSQL changes.
+// keepAndPinSQL ends a select list. It pins plans and formats in a caller's transaction, until restorePinnedSQL. The caller's
+// values are kept on a stack, so the pair can be nested.
 const (
-	planSettingsSQL = ` from unnest(array['enable_seqscan', 'enable_bitmapscan', 'enable_hashjoin', 'enable_mergejoin', 'jit', 'enable_sort',
-                    'enable_incremental_sort', 'plan_cache_mode']) as s(name)`
-	keepPlansSQL    = `select count(set_config('notifyq.' || name, current_setting(name), true))` + planSettingsSQL
-	restorePlansSQL = `select count(set_config(name, current_setting('notifyq.' || name), true))` + planSettingsSQL
+	keepAndPinSQL = `num_nonnulls(` + planSettingsSQL + `, ` + formatSettingsSQL + `)
+  from set_config('notifyq.kept', concat_ws('|', current_setting('enable_seqscan'), current_setting('enable_bitmapscan'),
+       current_setting('enable_hashjoin'), current_setting('enable_mergejoin'), current_setting('jit'), current_setting('enable_sort'),
+       current_setting('enable_incremental_sort'), current_setting('plan_cache_mode'), current_setting('datestyle'),
+       current_setting('bytea_output'), current_setting('array_nulls'), current_setting('notifyq.kept', true)), true)`
+	restorePinnedSQL = `
+select num_nonnulls(set_config('enable_seqscan', k[1], true), set_config('enable_bitmapscan', k[2], true),
+       set_config('enable_hashjoin', k[3], true), set_config('enable_mergejoin', k[4], true), set_config('jit', k[5], true),
+       set_config('enable_sort', k[6], true), set_config('enable_incremental_sort', k[7], true), set_config('plan_cache_mode', k[8], true),
+       set_config('datestyle', k[9], true), set_config('bytea_output', k[10], true), set_config('array_nulls', k[11], true),
+       set_config('notifyq.kept', array_to_string(k[12:], '|'), true))
+  from string_to_array(current_setting('notifyq.kept'), '|') k`
 )
 
 // planModeSQL selects custom plans on Citus, which needs the parameters to route a statement.
@@ -199,7 +210,9 @@ func runTx(ctx context.Context, conn *pgx.Conn, do func(q Querier) error) error 
 
 // Two of pgx's query modes use the text format, which depends on session settings. pgx requires ISO dates, hex bytea
 // and array_nulls. formatsSQL sets these for one transaction, so it is safe with PgBouncer.
-const formatsSQL = `select set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true)`
+const formatsSQL = `select ` + formatSettingsSQL
+
+const formatSettingsSQL = `set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true)`
 
 // In a caller's transaction, the original values are saved in custom settings and restored afterwards. After an error,
 // the rollback restores them.
@@ -258,6 +271,8 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 			}
 			return queryDirectly(ctx, conn, sql, args, collect)
 		})
+	case *Unit:
+		return q.query(ctx, sql, args, collect)
 	case pgx.Tx:
 		conn := q.Conn()
 		if conn == nil { // a custom implementation
@@ -292,20 +307,19 @@ func queryDirectly(ctx context.Context, q Querier, sql string, args []any, colle
 
 func queryKeepingFormats(ctx context.Context, q pgx.Tx, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	b := &pgx.Batch{}
-	queueKeepingFormats(b, sql, args, collect)
-	return q.SendBatch(ctx, b).Close()
-}
-
-func queueKeepingFormats(b *pgx.Batch, sql string, args []any, collect func(rows pgx.Rows) error) {
 	b.Queue(keepFormatsSQL)
 	b.Queue(formatsSQL)
 	b.Queue(sql, args...).Query(collect)
 	b.Queue(restoreFormatsSQL)
+	return q.SendBatch(ctx, b).Close()
 }
 
 // queryPinned runs one statement with pinned plans in a caller's transaction, and then restores the caller's settings. The
 // session would otherwise keep a sequential scan that it chose while a table was small, until the next ANALYZE.
 func queryPinned(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+	if u, ok := q.(*Unit); ok {
+		return u.query(ctx, sql, args, collect)
+	}
 	tx, ok := q.(pgx.Tx)
 	if !ok || tx.Conn() == nil {
 		return queryPinnedInSteps(ctx, q, sql, args, collect)
@@ -314,14 +328,9 @@ func queryPinned(ctx context.Context, q Querier, sql string, args []any, collect
 		return err
 	}
 	b := &pgx.Batch{}
-	b.Queue(keepPlansSQL)
-	b.Queue(pinSQL)
-	if traitsOf(tx.Conn()).textual {
-		queueKeepingFormats(b, sql, args, collect)
-	} else {
-		b.Queue(sql, args...).Query(collect)
-	}
-	b.Queue(restorePlansSQL)
+	b.Queue(`select ` + keepAndPinSQL)
+	b.Queue(sql, args...).Query(collect)
+	b.Queue(restorePinnedSQL)
 	return tx.SendBatch(ctx, b).Close()
 }
 
@@ -335,19 +344,22 @@ func Query(ctx context.Context, q Querier, sql string, args []any, collect func(
 
 // queryPinnedInSteps is queryPinned for transactions that cannot pipeline.
 func queryPinnedInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
-	if _, err := q.Exec(ctx, keepPlansSQL); err != nil {
+	if err := ctx.Err(); err != nil {
 		return err
 	}
-	_, err := q.Exec(ctx, pinSQL)
-	if err == nil {
-		err = query(ctx, q, sql, args, collect)
+	// If ctx ended during this statement, it would be unknown whether there is anything to restore.
+	pinning, stop := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
+	defer stop()
+	if _, err := q.Exec(pinning, `select `+keepAndPinSQL); err != nil {
+		return err
 	}
+	err := query(ctx, q, sql, args, collect)
 	if Code(err) != "" { // the transaction has failed, and its rollback restores the settings
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
 	defer cancel()
-	_, failed := q.Exec(ctx, restorePlansSQL)
+	_, failed := q.Exec(ctx, restorePinnedSQL)
 	return cmp.Or(err, failed)
 }
 
