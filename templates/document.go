@@ -60,11 +60,11 @@ func (t token) rank() int {
 // isNested reports whether a document starts inside or after other content. It usually tokenizes only the head.
 func isNested(page string) bool {
 	left := 0 // of the bytes before the last tag of the frame
-	for at := strings.LastIndexByte(page, '<'); at > 0 && left == 0; at = strings.LastIndexByte(page[:at], '<') {
+	for _, rest, found := strings.Cut(page, "<"); found; _, rest, found = strings.Cut(rest, "<") {
 		for _, name := range frame {
-			rest, n := page[at+1:], len(name)
+			n := len(name)
 			if len(rest) > n && rest[0]|0x20 == name[0] && strings.EqualFold(rest[:n], name) && rest[n]|0x20 != 'e' { // not "header"
-				left = at
+				left = len(page) - len(rest) - 1
 			}
 		}
 	}

@@ -170,8 +170,12 @@ func (w *textWriter) separate(e element) {
 
 func (w *textWriter) write(text string, pre bool) {
 	for {
-		end := strings.IndexFunc(text, unicode.IsSpace)
-		if end < 0 {
+		run := 0 // ASCII words with single spaces between them are written as one
+		for run+1 < len(text) && (isGraphic(text[run]) || run > 0 && text[run] == ' ' && isGraphic(text[run+1])) {
+			run++
+		}
+		end := run + strings.IndexFunc(text[run:], unicode.IsSpace)
+		if end < run {
 			w.word(text)
 			return
 		}
@@ -184,9 +188,11 @@ func (w *textWriter) write(text string, pre bool) {
 	}
 }
 
+func isGraphic(b byte) bool { return b > ' ' && b <= '~' }
+
 // word skips the invisible characters that pad a preheader. Inside a word they have a meaning, as in Persian and emoji.
 func (w *textWriter) word(s string) {
-	if strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "" {
+	if s == "" || s[0] >= utf8.RuneSelf && strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "" {
 		return
 	}
 	if w.text.Len() > 0 && w.breaks > 0 && !w.inRow {
@@ -194,6 +200,7 @@ func (w *textWriter) word(s string) {
 	} else if w.text.Len() > 0 && w.space {
 		w.text.WriteByte(' ')
 	}
-	w.text.WriteString(w.bullet + s)
+	w.text.WriteString(w.bullet)
+	w.text.WriteString(s)
 	w.space, w.inRow, w.breaks, w.bullet = false, false, 0, ""
 }

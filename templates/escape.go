@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"unicode"
 	"unicode/utf8"
 
@@ -79,6 +80,9 @@ const (
 )
 
 func mark(source string, value any) (string, error) {
+	if s, ok := value.(string); ok {
+		return valueMark + string(kindText) + source + valueMark + s, nil
+	}
 	kind := kindText
 	switch value.(type) {
 	case escaped, htmltemplate.HTML:
@@ -111,8 +115,9 @@ type output struct {
 	left    *int // of maxRenderedBytes
 	text    []byte
 
-	placed int // the number of variables whose containing text is known
-	lists  []openList
+	placed    int // the number of variables whose containing text is known
+	lists     []openList
+	loopStart int // see startLoop
 
 	// The position in the part "json".
 	inString, afterBackslash bool
@@ -125,6 +130,20 @@ type output struct {
 type openList struct {
 	start, itemRanges int
 	inURL             bool
+}
+
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// execute returns what a part prints.
+func (o *output) execute(part executor, v *view) (string, error) {
+	buffer, _ := buffers.Get().(*[]byte)
+	o.text, o.job.out = (*buffer)[:0], o
+	err := part.Execute(o, v)
+	printed := string(o.text)
+	if *buffer, o.text = o.text, nil; !o.job.sensitive && cap(*buffer) <= maxSharedBytes {
+		buffers.Put(buffer)
+	}
+	return printed, err
 }
 
 func (o *output) Write(p []byte) (int, error) {

@@ -58,7 +58,39 @@ func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, e
 	if err, broken := errors.AsType[*htmltemplate.Error](t.Execute(io.Discard, &view{job: &job{}})); broken {
 		return nil, err
 	}
-	return t.Funcs(allowed.filters()), nil
+	for _, tree := range all {
+		walk(tree.Root, fuse)
+		shareLoops(tree.Root)
+	}
+	return t.Funcs(allowed.filters()).Funcs(template.FuncMap{"_text": elementText, "_startLoop": startLoop, "_endLoop": endLoop}), nil
+}
+
+// fuse replaces the three calls that print a value between elements with one, because calls by reflection are slow.
+func fuse(node parse.Node) {
+	action, ok := node.(*parse.ActionNode)
+	if !ok {
+		return
+	}
+	pipe, at := action.Pipe, len(action.Pipe.Cmds)-3
+	if at > 0 && functionOf(pipe, at) == "_present" && functionOf(pipe, at+1) == "_locate" && functionOf(pipe, at+2) == "_html_template_htmlescaper" {
+		pipe.Cmds = append(pipe.Cmds[:at], call("_text", pipe.Cmds[at].Args[1]))
+	}
+}
+
+// textEscaper is equivalent to html/template's.
+var textEscaper = strings.NewReplacer("\x00", "\uFFFD", `"`, "&#34;", "&", "&amp;", "'", "&#39;", "+", "&#43;", "<", "&lt;", ">", "&gt;")
+
+func elementText(source string, value any) (string, error) {
+	value, err := present(source, value)
+	switch value := value.(type) {
+	case nil:
+		return "", err
+	case string:
+		return textEscaper.Replace(value), nil
+	case htmltemplate.HTML:
+		return string(value), nil
+	}
+	return stockText(value), nil
 }
 
 // A sign is an instruction for restore. It is printed as letters and digits, which html/template leaves alone.

@@ -172,7 +172,9 @@ func (s schemes) srcset(value any, text string) (string, bool) {
 func filter(harmless, fault string, check func(value any, text string) (string, bool)) func(any) string {
 	return func(value any) string {
 		v, ok := value.(located)
-		if !ok {
+		if l, isLink := value.(link); isLink && !strings.Contains(string(l), "\x00") {
+			v = located{"a variable", l.String()}
+		} else if !ok {
 			v = located{"a variable", html.UnescapeString(stockText(value))}
 		}
 		var found job

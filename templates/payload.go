@@ -59,6 +59,8 @@ type templated struct {
 	user         user
 	lenient      bool    // see content.User
 	kept         members // the payload's other members
+	userJSON     []byte
+	shared       *sharedPayload // may be nil
 }
 
 func invalid(member, rule string) error {
@@ -114,7 +116,7 @@ func (m *templated) parseMember(name string, value []byte) error {
 		if json.Unmarshal(value, &u) != nil {
 			return invalid(name, "must be a JSON object with the strings id and name")
 		}
-		m.user, m.lenient = user{u.ID, u.Name}, u.Lenient
+		m.user, m.lenient, m.userJSON = user{u.ID, u.Name}, u.Lenient, value
 	default:
 		return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must contain only name, locale, data, dataJSON and user"}
 	}
@@ -190,7 +192,11 @@ func (m members) with(other members) members {
 
 // encode sorts the members, so that every attempt has the same payload.
 func (m members) encode() []byte {
-	object := []byte{'{'}
+	size := len(`{}`)
+	for name, value := range m {
+		size += len(name) + len(`"":,`) + len(value)
+	}
+	object := append(make([]byte, 0, size), '{')
 	for i, name := range slices.Sorted(maps.Keys(m)) {
 		if i > 0 {
 			object = append(object, ',')
@@ -202,19 +208,27 @@ func (m members) encode() []byte {
 
 // payload is the last step of rendering. It is the only one that writes the unsubscribe placeholder.
 func (m members) payload() json.RawMessage {
-	placeholder := []byte("{{unsubscribe_url}}")
-	return bytes.ReplaceAll(bytes.ReplaceAll(m.encode(), []byte(noLink), placeholder), []byte(unfilled), placeholder)
+	const placeholder = "{{unsubscribe_url}}"
+	return replace(replace(m.encode(), noLink, placeholder), unfilled, placeholder)
+}
+
+// replace is bytes.ReplaceAll without a copy if nothing changes.
+func replace(b []byte, old, with string) []byte {
+	if !bytes.Contains(b, []byte(old)) {
+		return b
+	}
+	return bytes.ReplaceAll(b, []byte(old), []byte(with))
 }
 
 // hidePlaceholder respells JSON without changing its meaning, so that the worker finds no unsubscribe placeholder in it.
 func hidePlaceholder(value []byte) []byte {
-	return bytes.ReplaceAll(value, []byte("unsubscribe_url"), []byte(`unsubscribe\u005furl`))
+	if !bytes.Contains(value, []byte("_url")) { // a rare first byte is found much faster
+		return value
+	}
+	return replace(value, "unsubscribe_url", `unsubscribe\u005furl`)
 }
 
-func quote(s string) []byte {
-	quoted, _ := marshal(s) // a string cannot fail
-	return hidePlaceholder(quoted)
-}
+func quote(s string) []byte { return hidePlaceholder(strictjson.Quote(s)) }
 
 func marshal(value any) ([]byte, error) {
 	var out bytes.Buffer

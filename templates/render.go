@@ -76,6 +76,7 @@ type job struct {
 	// The file that is running, and the HTML that its text may be derived from.
 	file *file
 	page executor
+	out  *output // of the part that started last
 
 	// What the templates have read.
 	usedUser, usedZone, usedLink, usedItems bool
@@ -92,15 +93,17 @@ type view struct {
 	Subject, Text escaped
 	HTML          htmltemplate.HTML
 
-	job   *job
-	user  user
-	items []*view
+	job    *job
+	user   user
+	items  []*view
+	shared *sharedPayload // set if Data is shared with other jobs
 }
 
 func (j *job) view(m templated, scheduledAt time.Time) *view {
 	v := &view{Template: m.name, Locale: cmp.Or(m.locale, j.locale), ScheduledAt: scheduledAt, job: j, user: m.user}
-	if m.data != nil {
-		v.Data, _ = variables(m.data).(map[string]any)
+	writable := len(j.funcs) > 0 // the application's functions may modify their arguments
+	if v.Data = m.variables(writable); !writable {
+		v.shared = m.shared
 	}
 	v.items = []*view{v}
 	return v
@@ -169,12 +172,13 @@ func (v *view) TextFromHTML() (string, error) {
 	j.page = nil
 	defer func() { j.page = page }()
 	out := &output{job: j, part: "html", file: j.file, left: &left}
-	if err := page.Execute(out, v); errors.Is(err, errTooLarge) {
+	printed, err := out.execute(page, v)
+	if errors.Is(err, errTooLarge) {
 		return "", errTooLarge
 	} else if err != nil {
 		return "", nil //nolint:nilerr // the part "html" reports it, with its place
 	}
-	return textOf(finishHTML(string(out.text))), nil
+	return textOf(finishHTML(printed)), nil
 }
 
 // parseTime accepts RFC 3339, and the forms of PostgreSQL and strftime. A time without an offset would be ambiguous.
@@ -194,11 +198,7 @@ func (j *job) find(name string, channel notifyq.Channel, wanted string) (*file, 
 	return j.library.find(name, channel, wanted)
 }
 
-func (j *job) single(payload []byte, scheduledAt time.Time) (members, error) {
-	m, err := parsePayload(payload)
-	if err != nil {
-		return nil, err
-	}
+func (j *job) single(m templated, scheduledAt time.Time) (members, error) {
 	f, err := j.find(m.name, j.channel, m.locale)
 	if err != nil {
 		return nil, err
@@ -228,10 +228,11 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 			j.page = f.bare["html"]
 		}
 		out := &output{draft: &d, placed: len(d.variables), job: j, part: part, file: f, lengths: most, left: &left}
-		if err := parts[part].Execute(out, v); err != nil {
+		s, err := out.execute(parts[part], v)
+		if err != nil {
 			return draft{}, describe(f, err)
 		}
-		s := strings.TrimSpace(string(out.text))
+		s = strings.TrimSpace(s)
 		if part == "subject" || part == "title" {
 			s = oneLine(s)
 		}

@@ -2,6 +2,7 @@ package templates
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
@@ -30,7 +32,7 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 	}
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
-	key := cacheKey{file: f, locale: m.locale, data: string(m.data), minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
+	key := cacheKey{tenant: n.Tenant, file: f, locale: m.locale, data: m.dataHash(), minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
 	if f.limits != unlimited { // kept members count towards the limits, but each browser has its own subscription
 		key.kept = string(m.kept.with(members{"subscription": strconv.AppendBool(nil, m.kept["subscription"] != nil)}).encode())
 	}
@@ -70,7 +72,9 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 	if err != nil {
 		return checked{}, err
 	}
-	l.cache.put(key.and(j.usedUser, m.user, j.usedZone, n.TimeZone), result)
+	if !n.Sensitive {
+		l.cache.put(key.and(j.usedUser, m.user, j.usedZone, n.TimeZone), result)
+	}
 	return result, nil
 }
 
@@ -80,18 +84,20 @@ func (j *job) tooLong(f *file, excess *size.Excess) error {
 	case excess == nil:
 		return nil
 	case j.sensitive:
-		return fmt.Errorf("%s: %s %s, and a sensitive message is never shortened", f.path, excess.Field, excess.Rule)
+		return fmt.Errorf("%s: %s %s, and %s", f.path, excess.Field, excess.Rule, content.NeverShortened)
 	}
 	return fmt.Errorf("%s: %s %s, and shortening its variables is not enough", f.path, excess.Field, excess.Rule)
 }
 
 const maxCacheBytes = 4 << 20
 
-// cacheKey has the variables' values, not only their names, because a value can select a branch that needs another
+// cacheKey covers the variables' values, not only their names, because a value can select a branch that needs another
 // variable. It has the user and the zone only if the template read them.
 type cacheKey struct {
+	tenant             string
 	file               *file
-	locale, data, kept string
+	locale, kept       string
+	data               [sha256.Size]byte
 	minute             int64
 	item, sensitive    bool
 	usedUser, usedZone bool
@@ -138,7 +144,7 @@ func (c *cache) get(key cacheKey, u user, zone string) (checked, bool) {
 
 // put empties a full cache. It keeps the newest entry at any size, because the next job probably needs it.
 func (c *cache) put(key cacheKey, result checked) {
-	weight := 512 + len(key.data) + len(key.kept) + len(key.user.ID) + len(key.user.Name)
+	weight := 512 + len(key.kept) + len(key.user.ID) + len(key.user.Name)
 	for _, value := range result.rendered {
 		weight += len(value)
 	}

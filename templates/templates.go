@@ -60,6 +60,7 @@ type Set struct {
 	words   // for the unsubscribe and preference pages
 	samples // for the preview
 	cfg     Config
+	shared  sharedPayloads
 
 	mu      sync.Mutex
 	library *library
@@ -135,14 +136,14 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 	payloads, validate := cfg.Payloads, cfg.Validate
 	cfg.Payloads = maps.Clone(payloads)
 	for channel, check := range payloads {
-		cfg.Payloads[channel] = func(payload json.RawMessage) error {
+		cfg.Payloads[channel] = core.Wrapping(check, func(payload json.RawMessage) error {
 			if check == nil || content.IsTemplate(payload) { // rendering needs the whole notification
 				return nil
 			}
 			return check(payload)
-		}
+		})
 	}
-	cfg.Validate = func(n notifyq.Notification) (err error) {
+	cfg.Validate = core.Wrapping(validate, func(n notifyq.Notification) (err error) {
 		if content.IsTemplate(n.Payload) {
 			if n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User)); err != nil {
 				return err
@@ -152,7 +153,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 			return nil
 		}
 		return validate(n)
-	}
+	})
 }
 
 // renderValid returns a payload that check accepts. A lenient job is refused only if it is also invalid with another name and in the
@@ -194,7 +195,7 @@ func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) er
 // Sensitive and Digest, and returns a payload without a template unchanged. It also verifies that the template works with a link, and in
 // a digest if n is an item. Every error is a *notifyq.InvalidError, and contains no variable's value.
 //
-// Results are cached, so a batch of jobs with the same variables is rendered once.
+// Results are cached, so a batch of jobs with the same variables is rendered once. Sensitive jobs are not cached.
 func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) { return s.render(n, false) }
 
 var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a job without a category never has; " +
@@ -202,10 +203,10 @@ var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a jo
 
 // render is Render. For validators, it also refuses a template that prints a link that the job can never have.
 func (s *Set) render(n notifyq.Notification, forValidators bool) (json.RawMessage, error) {
-	if !content.IsTemplate(n.Payload) {
+	m, isTemplate, err := s.shared.parse(n.Tenant, n.Payload, n.Sensitive)
+	if !isTemplate {
 		return n.Payload, nil
 	}
-	m, err := parsePayload(n.Payload)
 	if err != nil {
 		return nil, err
 	}
@@ -281,18 +282,23 @@ type prepared struct {
 }
 
 func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error)) (prepared, error) {
-	if !isSummary(d) && !content.IsTemplate(d.Payload) {
-		return prepared{}, nil
+	var m *templated // nil for a digest
+	var malformed error
+	if !isSummary(d) {
+		parsed, isTemplate, err := s.shared.parse(d.Tenant, d.Payload, d.Sensitive)
+		if m, malformed = &parsed, err; !isTemplate {
+			return prepared{}, nil
+		}
 	}
 	l, err := s.current()
-	if err != nil {
+	if err = cmp.Or(err, malformed); err != nil {
 		return prepared{}, err
 	}
 	start := job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
 	start.unread = sync.OnceValues(unread)
 	j, again := start, start
 	again.untranslated = true
-	if err = j.prepare(d); err == nil || again.prepare(d) != nil {
+	if err = j.prepare(d, m); err == nil || again.prepare(d, m) != nil {
 		return prepared{notes: j.notes, version: versionOf(j.dependencies), usedZone: j.usedZone}, err
 	}
 	notes := append([]note{{text: "the default language was used, because of " + err.Error()}}, again.notes...)
@@ -300,14 +306,14 @@ func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error)) (prepared
 }
 
 // prepare leaves d unchanged if it fails.
-func (j *job) prepare(d *notifyq.Delivery) (err error) {
+func (j *job) prepare(d *notifyq.Delivery, m *templated) (err error) {
 	var rendered members
-	if isSummary(d) {
+	if m == nil {
 		if rendered, err = j.digest(d.DigestKey, d.Items); rendered == nil && err == nil {
 			d.Payload = j.translate(d)
 		}
 	} else {
-		rendered, err = j.single(d.Payload, d.FirstAttemptAt)
+		rendered, err = j.single(*m, d.FirstAttemptAt)
 	}
 	switch {
 	case err != nil || !j.usedLink || !rendered.printsNoLink():

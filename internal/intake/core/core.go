@@ -101,6 +101,9 @@ type Record[C any] struct {
 	Calls int
 	// Templates are those that were attached to a client.
 	Templates *sample.Source
+	// AcceptsRecipient is set if all of a client's validators are built in. It reports whether they accept a recipient with
+	// any valid payload.
+	AcceptsRecipient func(tenant, channel, recipient string) bool
 	// NeedsPrepare selects the jobs for a worker's Prepare hook, or is nil for all. It is called after Resolve, and must not block.
 	NeedsPrepare func(*store.Claimed) bool
 }

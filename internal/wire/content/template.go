@@ -93,13 +93,40 @@ type User struct {
 // WithTemplate returns a copy of the JSON object others with TemplateMember. Its value is the JSON object reference, plus u.
 func WithTemplate(others, reference []byte, u User) []byte {
 	user, _ := json.Marshal(u) // strings cannot fail
-	return strictjson.WithMember(others, TemplateMember, strictjson.WithMember(reference, "user", user))
+	payload := make([]byte, 0, len(others)+len(reference)+len(user)+len(TemplateMember+`,"":,"user":`))
+	payload = strictjson.AppendMember(append(payload, others...), TemplateMember, reference)
+	return append(strictjson.AppendMember(payload[:len(payload)-1], "user", user), '}')
+}
+
+// CutUser splits a result of [WithTemplate] into the start that all users have in common, and the user as valid JSON. It returns
+// a payload with another ending whole.
+func CutUser(payload []byte) (common, user []byte) {
+	const member, maxBytes = `,"user":`, 4096
+	rest, closed := bytes.CutSuffix(payload, []byte("}}"))
+	from := max(len(rest)-maxBytes, 0)
+	if i := bytes.LastIndex(rest[from:], []byte(member+"{")); closed && i >= 0 {
+		if user = rest[from+i+len(member):]; strictjson.Check(user, strictjson.Limits{}) == nil {
+			return payload[:from+i], user
+		}
+	}
+	return payload, nil
+}
+
+// IsLenient reports whether [WithTemplate] returned payload for a lenient user.
+func IsLenient(payload []byte) bool { return bytes.HasSuffix(payload, []byte(`,"lenient":true}}}`)) }
+
+// NeverShortened ends the error for a sensitive message that is too long.
+const NeverShortened = "a sensitive message is never shortened"
+
+// MayBeTemplate is the part of [IsTemplate] that needs no parsing.
+func MayBeTemplate(payload []byte) bool {
+	return bytes.Contains(payload, []byte(TemplateMember)) || mayEscapeMember(payload)
 }
 
 // IsTemplate reports whether payload is a JSON object with the member TemplateMember, however its name is escaped.
 // References need not be expanded first, because they only stand for strings.
 func IsTemplate(payload []byte) bool {
-	if !bytes.Contains(payload, []byte(TemplateMember)) && !mayEscapeMember(payload) || !json.Valid(payload) {
+	if !MayBeTemplate(payload) || !strictjson.Valid(payload) {
 		return false
 	}
 	for name := range strictjson.Members(payload) {

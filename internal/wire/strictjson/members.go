@@ -2,8 +2,12 @@ package strictjson
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"iter"
+	"strings"
+	"unicode/utf8"
 )
 
 // Members iterates over the names and values of a JSON object. The values are slices of object, without surrounding
@@ -56,6 +60,29 @@ func Unquote(quoted []byte) []byte {
 	default:
 		return appendUnescaped(make([]byte, 0, len(content)), content)
 	}
+}
+
+// Quote returns the same JSON string as encoding/json without HTML escaping, but reads eight bytes at a time.
+func Quote(s string) []byte {
+	out, copied := append(make([]byte, 0, len(s)+len(s)/16+8), '"'), 0
+	for i := 0; i < len(s); {
+		for i+8 < len(s) && specialBytes(binary.LittleEndian.Uint64([]byte(s[i:i+8]))) == 0 {
+			i += 8
+		}
+		for end := min(i+8, len(s)); i < end; {
+			r, size := utf8.DecodeRuneInString(s[i:])
+			if r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029' || r == utf8.RuneError && size == 1 {
+				out, copied = append(out, s[copied:i]...), i+size
+				if k := strings.IndexByte("\"\\\b\f\n\r\t", s[i]); k >= 0 {
+					out = append(out, '\\', `"\bfnrt`[k])
+				} else {
+					out = fmt.Appendf(out, `\u%04x`, r)
+				}
+			}
+			i += size
+		}
+	}
+	return append(append(out, s[copied:]...), '"')
 }
 
 func skipSeparators(b []byte) []byte { return bytes.TrimLeft(b, ",: \t\r\n") }

@@ -31,3 +31,16 @@ func FuzzMembers(f *testing.F) {
 		require.Equal(t, array, elements)
 	})
 }
+
+func FuzzQuote(f *testing.F) {
+	for _, seed := range []string{"", "a long text with <b>\"quotes\"</b> and \\", "\x00\x1f\x7f\b\f\n\r\t", "1234567é\u2028\u2029\ufffd\xff日本\xe6"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		var want bytes.Buffer
+		encoder := json.NewEncoder(&want)
+		encoder.SetEscapeHTML(false)
+		require.NoError(t, encoder.Encode(s))
+		require.Equal(t, want.String(), string(Quote(s))+"\n")
+	})
+}

@@ -364,12 +364,9 @@ func (c *checker) text() (escaped bool, err error) {
 // skipPlain advances over the ASCII text of a string, eight bytes at a time, and reports whether it passed an escape. It
 // leaves rare escapes and the end of the input to its caller.
 func (c *checker) skipPlain() (escaped bool) {
-	const ones, highBits = 0x0101010101010101, 0x8080808080808080
 	b, i := c.b, c.pos
 	for i+10 <= len(b) {
-		w := binary.LittleEndian.Uint64(b[i:])
-		// A subtraction sets the high bit of a byte that is too small. Its borrow can only mark later bytes.
-		special := (w | (w - ones*' ') | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & highBits
+		special := specialBytes(binary.LittleEndian.Uint64(b[i:]))
 		if special == 0 {
 			i += 8
 			continue
@@ -381,6 +378,13 @@ func (c *checker) skipPlain() (escaped bool) {
 	}
 	c.pos = i
 	return escaped
+}
+
+// specialBytes sets the high bit of the first of eight bytes that is not ASCII or needs an escape.
+func specialBytes(w uint64) uint64 {
+	const ones, highBits = 0x0101010101010101, 0x8080808080808080
+	// A subtraction sets the high bit of a byte that is too small. Its borrow can only mark later bytes.
+	return (w | (w - ones*' ') | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & highBits
 }
 
 // escape reads one escape, or a surrogate pair.
