@@ -35,6 +35,8 @@ type NewJob struct {
 	Packed *content.Packed
 	// Validate is set if the payload has references. The caller must run it on the expanded payload before the insert.
 	Validate func(payload []byte) error
+	// Verdict is set with Validate. It returns its result without the payload, if that is known from a similar job.
+	Verdict func() (known bool, err error)
 	// GivenRecipient, if set, is Recipient before conversion for the provider. It is fingerprinted instead, so that a
 	// replay does not depend on the client's configuration.
 	GivenRecipient string
