@@ -135,6 +135,8 @@ type Client struct {
 
 	unusedConversions *sync.Map // the keys of cfg.Recipients that a warning has named
 	itemChecks        *itemChecks
+
+	notice *noticeChecks // see withNotice
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client

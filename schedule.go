@@ -152,6 +152,9 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	if err != nil {
 		return nil, err
 	}
+	if len(ns) > 1 {
+		c = c.withNotice(ctx)
+	}
 	trace := c.traceContext(ctx)
 	return c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {
 		job, err := c.newJob(ns[i])

@@ -2,6 +2,7 @@ package notifyq
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -99,6 +101,11 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 	second.ExpiresAt = wholeMicros(f.ExpiresAt)
 	if validate := second.Validate; validate != nil {
 		second.Validate = func(payload []byte) error { return inFallback(validate(payload)) }
+		verdict := second.Verdict
+		second.Verdict = func() (bool, error) {
+			known, err := verdict()
+			return known, inFallback(err)
+		}
 	}
 	job.Fallback = &store.NewFallback{NewJob: second, After: (f.After + time.Microsecond - 1).Truncate(time.Microsecond)}
 	return job, err
@@ -234,16 +241,17 @@ func needsPacking(payload []byte) bool {
 // pack validates n and packs the job's payload if necessary. If it references content, the producer validates
 // it after expanding the references.
 func (c *Client) pack(job *store.NewJob, n Notification) error {
+	similar := c.similarTo(&n, job.Templated)
 	if !needsPacking(n.Payload) {
-		return c.validate(n)
+		return c.validateOnce(n, similar)
 	}
 	parsed, err := content.Parse(n.Payload)
 	if err != nil {
 		return invalid("Payload", err.Error())
 	}
 	if content.HasReference(n.Payload) {
-		job.Validate = c.validatorFor(n)
-	} else if err := c.validate(n); err != nil {
+		job.Validate, job.Verdict = c.validatorFor(n, similar), similar.verdict
+	} else if err := c.validateOnce(n, similar); err != nil {
 		return err
 	}
 	if n.Sensitive {
@@ -254,12 +262,90 @@ func (c *Client) pack(job *store.NewJob, n Notification) error {
 	return nil
 }
 
-func (c *Client) validatorFor(n Notification) func(payload []byte) error {
+func (c *Client) validatorFor(n Notification, similar *similarJobs) func(payload []byte) error {
 	return func(payload []byte) error {
 		expanded := n
 		expanded.Payload = payload
-		return c.validate(expanded)
+		return c.validateOnce(expanded, similar)
 	}
+}
+
+// noticeChecks is the state of validating one batch of a notice.
+type noticeChecks struct {
+	renders core.Renders
+	similar map[similarKey]*similarJobs
+}
+
+type similarKey struct {
+	channel Channel
+	payload string // without the user
+	digest  bool
+}
+
+// similarJobs are the jobs of a notice that differ only in their user. Built-in validators see one of them.
+type similarJobs struct {
+	left int   // to be validated
+	err  error // refuses them all
+}
+
+// maxUnrendered ends the search for a job that can be rendered, because a stale translation fails for all of its readers.
+const maxUnrendered = 10
+
+// verdict reports whether the jobs' validation has ended, and how.
+func (s *similarJobs) verdict() (known bool, err error) {
+	if s == nil {
+		return false, nil
+	}
+	return s.left == 0 || s.err != nil, s.err
+}
+
+// withNotice returns a client for one batch, if package users is scheduling a notice.
+func (c *Client) withNotice(ctx context.Context) *Client {
+	renders := core.NoticeOf(ctx)
+	if renders == nil {
+		return c
+	}
+	with := *c
+	with.notice = &noticeChecks{renders, map[similarKey]*similarJobs{}}
+	return &with
+}
+
+// similarTo returns nil if the validators must see n itself.
+func (c *Client) similarTo(n *Notification, templated bool) *similarJobs {
+	if c.notice == nil || n.Sensitive || templated && !content.IsLenient(n.Payload) || !c.hasOnlyBuiltInChecks(n) {
+		return nil
+	}
+	common := []byte(n.Payload)
+	if templated {
+		common, _ = content.CutUser(common)
+	}
+	key := similarKey{n.Channel, string(common), n.Digest != nil}
+	if c.notice.similar[key] == nil {
+		c.notice.similar[key] = &similarJobs{left: maxUnrendered}
+	}
+	return c.notice.similar[key]
+}
+
+// hasOnlyBuiltInChecks reports whether only a provider's check of the payload could still refuse n.
+func (c *Client) hasOnlyBuiltInChecks(n *Notification) bool {
+	if accepts := core.RecordOf(&c.cfg).AcceptsRecipient; accepts != nil {
+		return accepts(n.Tenant, string(n.Channel), n.Recipient)
+	}
+	return c.cfg.ValidateSender == nil && core.IsBuiltIn(c.cfg.Validate) && core.IsBuiltIn(store.EntryFor(c.cfg.Payloads, n.Channel, n.User))
+}
+
+// validateOnce validates n, unless a similar job has decided. similar may be nil.
+func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
+	if similar == nil {
+		return c.validate(n)
+	} else if known, err := similar.verdict(); known {
+		return err
+	}
+	similar.err = c.validate(n)
+	if similar.left--; similar.err == nil && c.notice.renders(string(n.Channel), n.Payload) { // otherwise the validators saw no message
+		similar.left = 0
+	}
+	return similar.err
 }
 
 // NormalizeRecipient returns a recipient as [Client.Schedule] would store it on a channel, after ClientConfig.Recipients.

@@ -31,6 +31,8 @@ const (
 // payloads builds the payloads and inbox items of one notice.
 type payloads struct {
 	notice *Notice
+	tenant string
+	limit  func(notifyq.Channel) int         // of a payload's size
 	set    *templates.Set                    // nil for plain payloads
 	share  func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
 
@@ -39,6 +41,9 @@ type payloads struct {
 	warnings []gap
 
 	shapes map[shapeKey]shape
+	// render reuses these, because it runs for each inbox item.
+	lastTemplate []byte
+	lastLocale   string
 }
 
 // A gap is the reason why some users do not get a notice on a channel as it was meant.
@@ -63,20 +68,19 @@ type shapeKey struct {
 type shape struct {
 	extra    []byte // an object
 	template []byte // the value of content.TemplateMember, without the user; nil for a plain payload
-	size     int    // before sharing
 }
 
-// of returns the payload of a job, and about its size with shared strings.
-func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []byte, expanded int, err error) {
+// of returns the payload of a job.
+func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []byte, err error) {
 	s, err := p.shape(u, to.channel, digest)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	payload = p.payload(s, u)
 	if to.subscription != "" {
 		payload = strictjson.WithMember(payload, "subscription", []byte(to.subscription))
 	}
-	return payload, max(len(payload), s.size), nil
+	return payload, nil
 }
 
 func (p *payloads) payload(s shape, u *User) []byte {
@@ -127,11 +131,11 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 
 func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) (first error) {
 	for _, a := range append(slices.Clip(audience), &addressee{User: User{ID: "anybody", Name: "Any Body"}}) {
-		rendered, err := p.render(&User{ID: a.ID, Name: a.Name}, channel, digest, false)
+		rendered, err := p.render(&User{ID: a.ID, Name: a.Name}, channel, digest)
 		if err == nil && channel == Inbox {
 			_, err = storedItem("Template", rendered)
 		}
-		if err == nil {
+		if err == nil || isTooLong(err) { // refusal decides, for the channels that are used
 			return nil
 		}
 		first = cmp.Or(first, err)
@@ -177,10 +181,10 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 			err = p.refusal(u, channel, digest)
 		}
 	}
-	s.size = len(s.extra) + len(s.template)
-	if err == nil && p.share != nil && digest == nil && s.size > minSharedBytes && !content.HasReference(p.payload(s, u)) {
+	if err == nil && p.share != nil && digest == nil && len(s.extra)+len(s.template) > minSharedBytes && !content.HasReference(p.payload(s, u)) {
 		// As one string, the variables are shared even if each of them is short.
-		if text := quote(string(p.notice.Data)); s.template != nil && len(text) >= minSharedBytes && len(text) <= maxDataBytes {
+		room := maxDataBytes + max(p.limit(channel)-notifyq.MaxPayloadBytes-len(s.extra), 0)
+		if text := quote(string(p.notice.Data)); s.template != nil && len(text) >= minSharedBytes && len(text) <= room {
 			s.template = p.template(u, "dataJSON", text)
 		}
 		left := maxShared
@@ -200,23 +204,37 @@ func (p *payloads) refusal(u *User, channel notifyq.Channel, digest *notifyq.Dig
 	if p.lenient && !p.notice.Sensitive {
 		return nil
 	}
-	_, err := p.render(u, channel, digest, p.notice.Sensitive)
-	if err != nil && p.lenient {
-		if rendered, _ := p.render(u, channel, digest, false); rendered == nil {
-			return nil
-		}
+	if _, err := p.render(u, channel, digest); !p.lenient || isTooLong(err) {
+		return err
 	}
-	return err
+	return nil
+}
+
+func isTooLong(err error) bool {
+	broken, ok := errors.AsType[*notifyq.InvalidError](err)
+	return ok && strings.HasSuffix(broken.Rule, content.NeverShortened)
+}
+
+// renders is a core.Renders.
+func (p *payloads) renders(channel string, payload []byte) bool {
+	if p.set == nil {
+		return true
+	}
+	_, err := p.set.Render(notifyq.Notification{Tenant: p.tenant, Channel: notifyq.Channel(channel), Payload: payload})
+	return err == nil
 }
 
 func (p *payloads) template(u *User, member string, variables []byte) []byte {
 	return fmt.Appendf(nil, `{"name":%s,"locale":%s,%q:%s}`, quote(p.notice.Template), quote(u.Locale), member, variables)
 }
 
-func (p *payloads) render(u *User, channel notifyq.Channel, digest *notifyq.Digest, sensitive bool) ([]byte, error) {
-	s := shape{extra: []byte(cmp.Or(string(p.extra(channel)), "{}")), template: p.template(u, "data", p.notice.Data)}
+func (p *payloads) render(u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
+	if p.lastTemplate == nil || p.lastLocale != u.Locale {
+		p.lastTemplate, p.lastLocale = p.template(u, "data", p.notice.Data), u.Locale
+	}
+	s := shape{extra: []byte(cmp.Or(string(p.extra(channel)), "{}")), template: p.lastTemplate}
 	rendered, err := p.set.Render(notifyq.Notification{
-		Channel: channel, Payload: p.payload(s, u), TimeZone: u.TimeZone, Digest: digest, Sensitive: sensitive,
+		Channel: channel, Payload: p.payload(s, u), TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
 	})
 	return rendered, renamed("Template", err)
 }
@@ -224,7 +242,7 @@ func (p *payloads) render(u *User, channel notifyq.Channel, digest *notifyq.Dige
 // renderItem gives way to the default language. It returns nil if the template fails only for this user.
 func (p *payloads) renderItem(u *User) ([]byte, error) {
 	try := func(u *User) ([]byte, error) {
-		rendered, err := p.render(u, Inbox, nil, false)
+		rendered, err := p.render(u, Inbox, nil)
 		if err != nil {
 			return nil, err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
@@ -40,10 +41,13 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 	switch {
 	case err != nil:
 		return err
-	case total > maxExpandedBytes:
+	case total > maxExpandedBytes && core.NoticeOf(ctx) == nil: // a notice has its own limits
 		return cfg.Invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total, including referenced content", maxExpandedBytes))
 	}
 	return b.filter(func(job *store.NewJob, _ string) (rejection, err error) {
+		if known, rejection := job.Verdict(); known {
+			return rejection, nil
+		}
 		payload, err := reader.Expand(ctx, job)
 		if err != nil {
 			return nil, err

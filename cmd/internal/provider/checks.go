@@ -9,6 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/recipients"
 )
@@ -19,10 +20,15 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 	cfg.Recipients = map[notifyq.Channel]func(string) (string, error){}
 	validators := map[notifyq.Channel]func(notifyq.Notification) error{}
 	emails := map[notifyq.Channel]func(tenant string) bool{}
+	withoutPayload := map[string]func(notifyq.Notification) error{}
 	for _, channel := range s.Channels {
 		c := channelChecks(s, channel)
 		cfg.Payloads[channel], cfg.Recipients[channel], validators[channel] = c.payload, c.recipient, c.notification
-		emails[channel] = c.isEmail
+		emails[channel], withoutPayload[string(channel)] = c.isEmail, c.withoutPayload
+	}
+	core.RecordOf(&cfg).AcceptsRecipient = func(tenant, channel, recipient string) bool {
+		check := withoutPayload[channel]
+		return check == nil || check(notifyq.Notification{Tenant: tenant, Channel: notifyq.Channel(channel), Recipient: recipient}) == nil
 	}
 	cfg.ValidateSender = func(n notifyq.Notification, stored []string) error {
 		listed := stored != nil && n.Channel == notifyq.ChannelEmail // also with a gateway, or if only the workers name the provider
@@ -46,6 +52,8 @@ type checks struct {
 	recipient    func(string) (string, error)
 	notification func(notifyq.Notification) error
 	isEmail      func(tenant string) bool // whether the rules for senders apply
+	// withoutPayload is notification for a job whose payload is known to be valid. It fails if it needs the payload.
+	withoutPayload func(notifyq.Notification) error
 }
 
 // channelChecks requires a job to pass the checks of every provider that it may use.
@@ -59,6 +67,7 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 	}
 	tenants, names := s.Own[channel].Tenants, s.ProvidersOf(channel)
 	if tenants == nil {
+		shared.withoutPayload = shared.notification
 		return shared
 	}
 	byName := map[string]checks{"": shared}
@@ -67,6 +76,11 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 	}
 	// Only the notification check sees the tenant. Recipients are converted only if all providers use the same form.
 	c := checks{notification: func(n notifyq.Notification) error { return byName[tenants[n.Tenant]].validate(n) }}
+	c.withoutPayload = func(n notifyq.Notification) error {
+		own := byName[tenants[n.Tenant]]
+		own.payload = nil
+		return own.validate(n)
+	}
 	c.isEmail = func(tenant string) bool { return byName[tenants[tenant]].isEmail != nil }
 	if !slices.ContainsFunc(names, func(name string) bool { return settings.RecipientsOf(name) != settings.RecipientsOf(names[0]) }) {
 		c.recipient = shared.recipient

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
 func TestConfiguredProviderChecksRecipients(t *testing.T) {
@@ -38,7 +39,9 @@ func TestConfiguredProviderChecksRecipients(t *testing.T) {
 func TestRecipientThatAVendorCannotSendToIsRefused(t *testing.T) {
 	t.Parallel()
 	for providers, refused := range map[string]bool{"smtp": false, "ses": true, "resend": true, "postmark": true, "smtp,ses": true} {
-		validate := apiChecks(t, "CHANNELS=EMAIL", "PROVIDER_EMAIL="+providers).Validate
+		cfg := apiChecks(t, "CHANNELS=EMAIL", "PROVIDER_EMAIL="+providers)
+		validate := cfg.Validate
+		require.Equal(t, !refused, core.RecordOf(&cfg).AcceptsRecipient("", "EMAIL", "jürgen@example.com"), "in a notice")
 		require.NoError(t, validate(notifyq.Notification{Channel: "EMAIL", Recipient: "Jürgen <j@bücher.example>"}))
 		err := validate(notifyq.Notification{Channel: "EMAIL", Recipient: "J <jürgen@example.com>"})
 		if refused {
