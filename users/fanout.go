@@ -101,7 +101,7 @@ func (f *fanOut) run(ctx context.Context) error {
 
 // expand stores the jobs and inbox items of the users who have not had the notice.
 func (f *fanOut) expand(ctx context.Context) error {
-	f.payloads = payloads{notice: f.n, set: f.c.cfg.Templates}
+	f.payloads = payloads{notice: f.n, set: f.c.cfg.Templates, tenant: f.c.tenant, limit: f.c.queue.PayloadLimit}
 	if err := f.checkTimes(); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
 // This file chooses and stores the jobs of a notice.
@@ -97,10 +98,11 @@ func (a *addressee) on(channel notifyq.Channel) (found []*contact) {
 	return found
 }
 
-// maxBatchBytes bounds the payloads of one batch, including shared strings. The last job may exceed it.
+// maxBatchBytes bounds the payloads of one batch. The last job may exceed it.
 const maxBatchBytes = 16 << 20
 
 func (f *fanOut) schedule(ctx context.Context) error {
+	ctx = core.WithNotice(ctx, f.payloads.renders)
 	var waiting []plannedJob
 	for _, a := range f.fresh {
 		waiting = append(waiting, a.jobs...)
@@ -117,11 +119,11 @@ func (f *fanOut) schedule(ctx context.Context) error {
 	for len(waiting) > 0 {
 		batch := make([]notifyq.Notification, 0, min(len(waiting), notifyq.MaxBatch))
 		for size := 0; len(batch) < cap(batch) && size < maxBatchBytes; {
-			n, expanded, err := f.notification(&waiting[len(batch)])
+			n, added, err := f.notification(&waiting[len(batch)])
 			if err != nil {
 				return err
 			}
-			batch, size = append(batch, n), size+expanded
+			batch, size = append(batch, n), size+added
 		}
 		results, err := f.c.queue.ScheduleManyTx(ctx, f.q, batch)
 		if err != nil {
@@ -139,7 +141,7 @@ func (f *fanOut) schedule(ctx context.Context) error {
 	return f.linkSets(ctx)
 }
 
-// notification returns a job's request, and the size of its payloads with their shared strings.
+// notification returns a job's request, and the size of its payloads.
 func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, err error) {
 	a, via := j.to, j.via
 	n = notifyq.Notification{
@@ -154,13 +156,13 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 	if via.Digest > 0 && !f.n.Sensitive {
 		n.Digest = &notifyq.Digest{Key: f.n.DigestKey, Window: via.Digest}
 	}
-	if n.Payload, size, err = f.payloads.of(&a.User, j.contact, n.Digest); err != nil || j.fallbacks == nil {
-		return n, size, err
+	if n.Payload, err = f.payloads.of(&a.User, j.contact, n.Digest); err != nil || j.fallbacks == nil {
+		return n, len(n.Payload), err
 	}
 	to := j.fallbacks[0]
-	payload, more, err := f.payloads.of(&a.User, to, nil)
+	payload, err := f.payloads.of(&a.User, to, nil)
 	n.Fallback = &notifyq.Fallback{After: via.FallbackAfter, Channel: to.channel, Recipient: to.address, Payload: payload}
-	return n, size + more, err
+	return n, len(n.Payload) + len(payload), err
 }
 
 // accept records a job's result, and returns the jobs to store next. If only a contact was refused, the others take its place:

@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
@@ -114,7 +115,7 @@ func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, 
 			continue
 		}
 		if cfg.Payloads[channel] = s.Remote[channel]; s.Remote[channel] == nil {
-			cfg.Payloads[channel] = validatorOf(s.Worker.Providers[channel])
+			cfg.Payloads[channel] = core.BuiltIn(validatorOf(s.Worker.Providers[channel]))
 		}
 	}
 	if s.Config.Templates != nil {
