@@ -65,9 +65,31 @@ func newRecorder(e *Engine) *recorder {
 	r := &recorder{e: e}
 	r.Writer = writeback.New(writeback.Config[outcome]{
 		Write: r.write, Done: r.done, Strip: stripped, Unstorable: r.unstorable, Failed: r.writeFailed, Responded: r.responded,
-		Random: e.cfg.Random,
+		MayWait: func(queued []outcome) bool { return e.jobs.expectsMore(queued) }, MaxWait: gatherFor, Random: e.cfg.Random,
 	})
 	return r
+}
+
+// A write costs as much as several SMTP deliveries, so successes wait for each other. The limits are low, because a crash repeats
+// the unrecorded calls.
+const (
+	gatherFor   = 10 * time.Millisecond
+	maxGathered = 25
+)
+
+// expectsMore reports whether queued is a few successes whose channels have further calls in progress. They must leave enough
+// room for the next claim.
+func (cj *claimedJobs) expectsMore(queued []outcome) bool {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	for i := range queued {
+		ch := queued[i].job.channel
+		if queued[i].kind != sent || len(queued) >= min(maxGathered, min(cj.batch-cj.concurrency, ch.share.maxClaimed)/3) ||
+			!slices.ContainsFunc(ch.slots, func(j *Job) bool { return !j.slow && !j.settled.Load() }) {
+			return false
+		}
+	}
+	return true
 }
 
 func stripped(o *outcome) bool {

@@ -1,5 +1,5 @@
 // Package writeback writes outcomes to the database in batches. Each write starts as soon as the previous one returns,
-// without a timer, so one outcome per second is written immediately and 40,000 per second share commits.
+// unless Config.MayWait says otherwise, so one outcome per second is written immediately and 40,000 per second share commits.
 //
 // Failed writes are retried until the database recovers. If one row's values or a lock on it fail a batch, the batch is
 // bisected and that row is retried later, so it does not block the others.
@@ -54,6 +54,9 @@ type Config[T any] struct {
 	// number of preceding failures.
 	Failed    func(items int, cause error, wait time.Duration)
 	Responded func(items, failures int)
+	// MayWait, if set, reports whether the queued items may wait for further ones. They wait for at most MaxWait.
+	MayWait func(queued []T) bool
+	MaxWait time.Duration
 	// Random is uniform in [0, 1).
 	Random func() float64
 }
@@ -100,6 +103,7 @@ func (w *Writer[T]) Add(item T) {
 // take returns the next batch. It reuses the previous one, which the callbacks must not retain.
 func (w *Writer[T]) take(previous []T) []T {
 	clear(previous)
+	w.gather()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if cap(previous) > cap(w.spare) {
@@ -111,6 +115,30 @@ func (w *Writer[T]) take(previous []T) []T {
 	batch := w.batches[0]
 	w.batches = slices.Delete(w.batches, 0, 1)
 	return batch
+}
+
+// gather waits for further items while Config.MayWait allows it.
+func (w *Writer[T]) gather() {
+	if !w.mayWait() {
+		return
+	}
+	for timeout := time.After(w.cfg.MaxWait); w.mayWait(); {
+		select {
+		case <-w.signal:
+		case <-timeout:
+			return
+		}
+	}
+}
+
+func (w *Writer[T]) mayWait() bool {
+	var queued []T
+	w.mu.Lock()
+	if len(w.batches) == 1 {
+		queued = w.batches[0]
+	}
+	w.mu.Unlock()
+	return len(queued) > 0 && w.cfg.MayWait != nil && w.cfg.MayWait(queued)
 }
 
 func (w *Writer[T]) takeRetries() []T {

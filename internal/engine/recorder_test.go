@@ -1,0 +1,24 @@
+package engine
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestOnlyAFewSuccessesWaitForRunningCalls(t *testing.T) {
+	t.Parallel()
+	cj, now := newTestJobs(10, 100, ChannelConfig{Channel: "A"}), time.Now()
+	cj.put([]*Job{jobOf("A", normal), jobOf("A", normal)}, now)
+	first, _ := cj.next(now)
+	second, _ := cj.next(now)
+	first.settle()
+	success := []outcome{{job: first, kind: sent}}
+	require.True(t, cj.expectsMore(success))
+	require.False(t, cj.expectsMore(slices.Repeat(success, maxGathered)))
+	require.False(t, cj.expectsMore([]outcome{success[0], {job: first, kind: retried}}))
+	second.settle()
+	require.False(t, cj.expectsMore(success))
+}
