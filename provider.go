@@ -95,7 +95,8 @@ type BatchProvider interface {
 	Provider
 	// MaxBatch returns the size of the largest batch. A value below 2 turns batching off.
 	MaxBatch() int
-	// CanBatch reports whether d may be part of a batch; otherwise it goes to Deliver. It must not block.
+	// CanBatch reports whether d may be part of a batch; otherwise it goes to Deliver. It must not block. It sees the
+	// complete payload, which can exceed MaxPayloadBytes.
 	CanBatch(d Delivery) bool
 	// DeliverBatch returns one result for each delivery, in order. If the call fails as a whole, each result has its
 	// error. All deliveries belong to one tenant.

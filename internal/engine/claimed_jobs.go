@@ -102,6 +102,7 @@ func (cj *claimedJobs) restricted(ch *channelState) bool {
 func (cj *claimedJobs) add(ch *channelState, jobs []*Job, now time.Time) (surplus []*Job) {
 	for _, j := range jobs {
 		cj.all[j] = struct{}{}
+		cj.memory.attach(j)
 		if j.markHooks(); ch.Route != nil {
 			ch.checkRouting(j, now)
 			ch.checkRetryAfter(j, now)
@@ -199,6 +200,7 @@ func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 func (cj *claimedJobs) forget(j *Job) {
 	if _, ok := cj.all[j]; ok {
 		delete(cj.all, j)
+		cj.memory.detach(j)
 		if j.channel.detach(j); j.grant != nil {
 			j.channel.sync.keep(j.grant)
 		}

@@ -39,7 +39,8 @@
 //	starter.go       the loop that makes the database calls before a start
 //	gate.go          the pre-send checks
 //	hooks.go         the Resolve hook, and flows that wait for a hook
-//	prepare.go       payload loading and the Prepare hook
+//	payloads.go      loading of packed payloads, their memory budget and their cache
+//	prepare.go       the Prepare hook
 //	admission.go     recipient and category limits
 //	tenants.go       tenants' rates and quotas
 //

@@ -39,15 +39,15 @@ type ProviderConfig struct {
 // provider is a channel's state for one provider. The only provider of a channel has no name and no limits of its own.
 type provider struct {
 	ProviderConfig
-	breaker        *breaker.Breaker
-	sendRate       rateLimiter
-	capped         bool // it may take fewer jobs than the channel could start
-	running        int  // slots
-	perCall        int  // how many jobs the next call is expected to carry
-	unbatchedUntil time.Time
-	resumed        int                      // successes already offered to ResumeJobs
-	displacing     map[uuid.UUID]bool       // fallbacks that did not probe, because their calls would cancel their primaries
-	retryAt        map[generation]time.Time // the ends of the waits that it has asked of jobs with other providers
+	breaker    *breaker.Breaker
+	sendRate   rateLimiter
+	capped     bool // it may take fewer jobs than the channel could start
+	running    int  // slots
+	perCall    int  // how many jobs the next call is expected to carry
+	unbatched  struct{ plain, packed time.Time }
+	resumed    int                      // successes already offered to ResumeJobs
+	displacing map[uuid.UUID]bool       // fallbacks that did not probe, because their calls would cancel their primaries
+	retryAt    map[generation]time.Time // the ends of the waits that it has asked of jobs with other providers
 }
 
 // generation identifies a job until its next redrive.

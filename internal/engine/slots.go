@@ -331,16 +331,19 @@ func (cj *claimedJobs) fillBatch(j *Job, q *flowQueue, now time.Time) {
 		return
 	}
 	// A sensitive job goes alone, because the other jobs would store an error that quotes its payload.
-	accepts := func(j *Job) bool { return !j.Packed && !j.Sensitive && (j.prepares || p.Batching.Accepts(j)) } // see batchable
-	if p.perCall = 1; !accepts(j) || now.Before(p.unbatchedUntil) {
+	accepts := func(j *Job) bool {
+		return !j.Sensitive && (!j.Packed || j.packed.batchable()) && (j.needsPreparing() || p.Batching.Accepts(j)) // see Engine.batchable
+	}
+	if p.perCall = 1; !accepts(j) || now.Before(*p.unbatchedUntil(j)) {
 		return
 	}
 	p.perCall = p.Batching.Max
 	size := min(p.Batching.Max, (cj.roomFor(ch)+cj.reservedRoom+ch.waiting-(cj.concurrency-cj.active)+1)/2)
 	c := &batchCall{jobs: []*Job{j}}
 	for _, o := range slices.Clone(q.first(2 * size)) {
-		if len(c.jobs) < size && !restricted(o) && accepts(o) {
+		if len(c.jobs) < size && !restricted(o) && cj.memory.hasSpare(o) && accepts(o) {
 			ch.take(o)
+			cj.memory.take(o)
 			o.assign(p)
 			o.state, o.batch, j.batch, c.jobs = starting, c, c, append(c.jobs, o)
 		}

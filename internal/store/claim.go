@@ -82,7 +82,7 @@ type Claimed struct {
 	Rules                                    Rules
 	RedriveCount                             int32
 	Park                                     bool
-	Packed                                   bool // Payload is a manifest; see LoadPayload
+	Packed                                   bool // Payload is a manifest; see LoadContents
 	Legacy                                   bool // stored by a release before schema version 15
 	CancelRequested                          bool // it was cancelled during an earlier claim
 	RedriveLimited                           bool // a rate-limited background redrive requeued it

@@ -73,16 +73,25 @@ func byHash[T any](into map[string]T) func(pgx.Rows) error {
 
 func distinct(hashes []string) []string { return slices.Compact(slices.Sorted(slices.Values(hashes))) }
 
-// LoadPayload returns the complete payload of a claimed job.
-func (s *Store) LoadPayload(ctx context.Context, pool *pgxpool.Pool, tenant string, m *content.Manifest) ([]byte, error) {
-	found := content.Set{}
+// LoadContents adds a claimed job's contents to found. It does not read those that found already has, but removes them if they
+// are no longer stored.
+func (s *Store) LoadContents(ctx context.Context, pool *pgxpool.Pool, tenant string, hashes []string, found content.Set) error {
+	known, stored := slices.Collect(maps.Keys(found)), map[string]int{}
+	missing := slices.DeleteFunc(distinct(hashes), func(hash string) bool { return found[hash] != nil })
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(contentsSQL), distinct(m.Contents), tenant).Query(byHash(found))
+		if len(known) > 0 {
+			b.Queue(s.sql(contentSizesSQL), known, tenant).Query(byHash(stored))
+		}
+		if len(missing) > 0 {
+			b.Queue(s.sql(contentsSQL), missing, tenant).Query(byHash(found))
+		}
 	})
-	if err != nil {
-		return nil, err
+	for _, hash := range known {
+		if stored[hash] != len(found[hash]) {
+			delete(found, hash)
+		}
 	}
-	return m.Unpack(found)
+	return err
 }
 
 // unpack returns the complete payload for a stored manifest.
@@ -248,7 +257,7 @@ func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, res
 
 var sensitivePayloadSQL = register(`select q.sensitive_payload from @notification_queue q where q.id = $1::uuid`)
 
-// LoadSensitive is like LoadPayload for a sensitive job, whose complete payload has the given size.
+// LoadSensitive returns the complete payload of a claimed sensitive job, which has the given size.
 func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Claimed, size int) ([]byte, error) {
 	var payload []byte
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
@@ -263,7 +272,11 @@ func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Clai
 	}
 	packed := content.Inline(parsed)
 	packed.Bytes = size
-	return s.LoadPayload(ctx, pool, job.Tenant, &packed.Manifest)
+	found := content.Set{}
+	if err := s.LoadContents(ctx, pool, job.Tenant, packed.Contents, found); err != nil {
+		return nil, err
+	}
+	return packed.Unpack(found)
 }
 
 // Unused contents are locked by one statement, and checked again and deleted by the next. The second snapshot includes

@@ -1,0 +1,229 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
+)
+
+// A packed job is claimed with only its manifest. It takes a slot when there is memory for its payload, which is loaded
+// on the way to the starter. The provider's timeout, the rate limit and started_at therefore all apply after the load.
+
+// Each size class has its own memory and connection, so that a login code with a logo never waits behind large mail.
+const (
+	smallPayloads = iota
+	largePayloads
+	// LoadConnections is the size of Config.LoadPool.
+	LoadConnections
+)
+
+const (
+	maxSmallPayload = 1 << 20
+	loadTimeout     = time.Minute
+	// A job whose load failed is due again after one of these delays.
+	loadRetry    = 2 * time.Second
+	missingRetry = 5 * time.Minute
+)
+
+// packed is the state of a packed job's payload.
+type packed struct {
+	manifest content.Manifest
+	class    int
+	err      error
+	contents []*cachedContent // distinct; none for a sensitive job
+}
+
+// newPacked returns nil for a plain job.
+func newPacked(row *store.Claimed) *packed {
+	if !row.Packed {
+		return nil
+	}
+	p := new(packed)
+	if p.manifest, p.err = content.Decode(row.Payload); p.manifest.Bytes > maxSmallPayload {
+		p.class = largePayloads
+	}
+	return p
+}
+
+// subqueue separates the waiting jobs of a size class, so that others can pass them while they wait for memory.
+func (p *packed) subqueue(of string) string {
+	return of + [...]string{smallPayloads: "#small", largePayloads: "#large"}[p.class]
+}
+
+// batchable reports whether the payload is small enough to be offered for a batch.
+func (p *packed) batchable() bool { return p.class == smallPayloads }
+
+// payloadMemory accounts for loaded payloads and cached contents, by size class. It is guarded by claimedJobs.mu.
+type payloadMemory [LoadConnections]struct {
+	free      int
+	forHigh   int // of free, so that batches and the cache cannot keep a login code waiting
+	cacheRoom int // less than the rest, so that the cache alone never stops a job
+	contents  map[contentKey]*cachedContent
+}
+
+type contentKey struct{ tenant, hash string }
+
+// A cachedContent exists while a claimed job refers to it. Its data serves only jobs that were claimed before seenAt. They
+// thus get nothing that was deleted before their claim, just like a plain job, whose claim reads its payload.
+type cachedContent struct {
+	contentKey
+	jobs   int
+	data   []byte    // nil unless it is shared and there was room
+	seenAt time.Time // before the last statement that found it was sent
+}
+
+func newPayloadMemory(budget int) (m payloadMemory) {
+	for class, size := range [...]int{smallPayloads: budget / 4, largePayloads: budget - budget/4} {
+		m[class].free, m[class].cacheRoom, m[class].contents = size, size/2, map[contentKey]*cachedContent{}
+	}
+	m[smallPayloads].forHigh = m[smallPayloads].free / 4
+	return m
+}
+
+// admits lets the last job exceed the budget, so that smaller payloads cannot starve a larger one.
+func (m *payloadMemory) admits(j *Job) bool {
+	return m.hasSpare(j) || j.Priority == high && m[j.packed.class].free > 0
+}
+
+// hasSpare is like admits, but without the memory for HIGH jobs.
+func (m *payloadMemory) hasSpare(j *Job) bool {
+	return j.packed == nil || m[j.packed.class].free > m[j.packed.class].forHigh
+}
+
+func (m *payloadMemory) take(j *Job) {
+	if j.packed != nil {
+		m[j.packed.class].free -= j.packed.manifest.Bytes
+	}
+}
+
+func (m *payloadMemory) release(j *Job) {
+	if j.packed == nil {
+		return
+	}
+	m[j.packed.class].free += j.packed.manifest.Bytes
+	if j.state == starting { // a runner drops the payload itself
+		j.Payload = nil
+	}
+}
+
+// attach counts a claimed job as a user of its contents.
+func (m *payloadMemory) attach(j *Job) {
+	p := j.packed
+	if p == nil || j.Sensitive {
+		return
+	}
+	for _, hash := range p.manifest.Contents {
+		key := contentKey{j.Tenant, hash}
+		c := m[p.class].contents[key]
+		if c == nil {
+			c = &cachedContent{contentKey: key}
+			m[p.class].contents[key] = c
+		}
+		if !slices.Contains(p.contents, c) {
+			c.jobs++
+			p.contents = append(p.contents, c)
+		}
+	}
+}
+
+// detach frees the contents that only j used.
+func (m *payloadMemory) detach(j *Job) {
+	if j.packed == nil {
+		return
+	}
+	for _, c := range j.packed.contents {
+		if c.jobs--; c.jobs == 0 {
+			m.setData(j.packed.class, c, nil)
+			delete(m[j.packed.class].contents, c.contentKey)
+		}
+	}
+}
+
+func (m *payloadMemory) setData(class int, c *cachedContent, data []byte) {
+	m[class].free += len(c.data) - len(data)
+	m[class].cacheRoom += len(c.data) - len(data)
+	c.data = data
+}
+
+// cached returns the cached contents of j, and whether j may be sent with them without asking the database.
+func (cj *claimedJobs) cached(j *Job) (found content.Set, usable bool) {
+	found, usable = content.Set{}, true
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	for _, c := range j.packed.contents {
+		if c.data != nil {
+			found[c.hash] = c.data
+		}
+		usable = usable && c.data != nil && c.seenAt.After(j.claimedAt)
+	}
+	return found, usable
+}
+
+// cache stores the result of a load for j, which holds its memory, that began at the given time.
+func (cj *claimedJobs) cache(j *Job, found content.Set, began time.Time) {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	p, m := j.packed, &cj.memory[j.packed.class]
+	fits := m.free+p.manifest.Bytes > m.forHigh // a backlog always fills the budget, so allow the same excess as admits
+	for _, c := range p.contents {
+		if data := found[c.hash]; c.data != nil || fits && c.jobs > 1 && len(data) <= m.cacheRoom {
+			cj.memory.setData(p.class, c, data)
+			c.seenAt = began
+		}
+	}
+}
+
+// loader reads from the database for one job at a time in each size class.
+type loader struct {
+	ctx   context.Context // done when shutdown begins
+	locks [LoadConnections]sync.Mutex
+}
+
+// load returns the complete payload of j.
+func (e *Engine) load(j *Job) ([]byte, error) {
+	p := j.packed
+	if found, usable := e.jobs.cached(j); usable && !j.Sensitive {
+		return p.manifest.Unpack(found)
+	}
+	e.loader.locks[p.class].Lock()
+	defer e.loader.locks[p.class].Unlock()
+	ctx, cancel := context.WithTimeout(e.loader.ctx, loadTimeout)
+	defer cancel()
+	if j.Sensitive {
+		return e.cfg.Store.LoadSensitive(ctx, e.cfg.LoadPool, j.Claimed, p.manifest.Bytes)
+	}
+	found, usable := e.jobs.cached(j) // the previous holder of the lock may have loaded them
+	if !usable {
+		began := time.Now()
+		if err := e.cfg.Store.LoadContents(ctx, e.cfg.LoadPool, j.Tenant, p.manifest.Contents, found); err != nil {
+			return nil, err
+		}
+		e.jobs.cache(j, found, began)
+	}
+	return p.manifest.Unpack(found)
+}
+
+func (j *Job) loadFailed() bool { return j.packed != nil && j.packed.err != nil }
+
+// withPayload releases the jobs whose load failed and returns the rest. A release uses no attempt, and the circuit
+// breaker does not see it.
+func (s *starter) withPayload(jobs []*Job) []*Job {
+	return slices.DeleteFunc(jobs, func(j *Job) bool {
+		if !j.loadFailed() {
+			return false
+		}
+		o := outcome{job: j, kind: released, why: "payload not loaded", decision: Decision{Delay: loadRetry}}
+		if errors.Is(j.packed.err, content.ErrMissing) {
+			o.result.Error, o.decision.Delay = content.ErrMissing.Error(), missingRetry
+		}
+		s.e.log.Warn("job.load_failed", "jobId", j.ID, "channel", j.Channel, "error", store.Describe(j.packed.err))
+		s.e.jobs.finishStarting(j)
+		s.e.record(o)
+		return true
+	})
+}

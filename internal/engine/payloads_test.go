@@ -1,0 +1,70 @@
+package engine
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/wire/content"
+)
+
+const testBudget = 32 << 20
+
+func newPackedTestJobs() *claimedJobs {
+	cj := newTestJobs(50, 1000, ChannelConfig{Channel: "A", Batching: Batching{Max: 100}})
+	cj.memory = newPayloadMemory(testBudget)
+	return cj
+}
+
+// putPacked adds a job whose payload is one content of the largest small size.
+func (cj *claimedJobs) putPacked(hash string, changes ...func(*Job)) *Job {
+	j := jobOf("A", normal)
+	j.Packed, j.packed = true, &packed{manifest: content.Manifest{Bytes: maxSmallPayload, Contents: []string{hash}}}
+	for _, change := range changes {
+		change(j)
+	}
+	cj.put([]*Job{j}, time.Now())
+	return j
+}
+
+func (cj *claimedJobs) servesFromCache(j *Job) bool {
+	found, usable := cj.cached(j)
+	return usable && len(found) > 0
+}
+
+func TestCachedContentServesOnlyEarlierClaimsOfItsTenant(t *testing.T) {
+	t.Parallel()
+	cj, read := newPackedTestJobs(), time.Now().Add(time.Hour)
+	first, second, single := cj.putPacked("a"), cj.putPacked("a"), cj.putPacked("b")
+	foreign := cj.putPacked("a", func(j *Job) { j.Tenant = "other" })
+	sensitive := cj.putPacked("a", func(j *Job) { j.Sensitive = true })
+	later := cj.putPacked("a", func(j *Job) { j.claimedAt = read })
+	cj.cache(first, content.Set{"a": []byte("text")}, read)
+	cj.cache(single, content.Set{"b": []byte("text")}, read)
+	require.True(t, cj.servesFromCache(second))
+	for i, j := range []*Job{single, foreign, sensitive, later} {
+		require.False(t, cj.servesFromCache(j), i)
+	}
+	for j := range cj.all {
+		cj.drop(j)
+	}
+	require.Equal(t, newPayloadMemory(testBudget), cj.memory, "an idle worker holds nothing")
+}
+
+func TestCacheAndBatchesLeaveMemoryForALoginCode(t *testing.T) {
+	t.Parallel()
+	cj, data := newPackedTestJobs(), make([]byte, maxSmallPayload)
+	for i, hash := range []string{"a", "b", "c", "d", "e"} {
+		first, second := cj.putPacked(hash), cj.putPacked(hash)
+		cj.cache(first, content.Set{hash: data}, time.Now().Add(time.Hour))
+		require.Equal(t, i < 4, cj.servesFromCache(second), "the cache gets half of 8 MiB")
+	}
+	j, _ := cj.next(time.Now())
+	require.Len(t, j.batch.jobs, 2)
+	j, _ = cj.next(time.Now())
+	require.Nil(t, j)
+	code := cj.putPacked("logo", func(j *Job) { j.Priority = high })
+	j, _ = cj.next(time.Now())
+	require.Same(t, code, j)
+}
