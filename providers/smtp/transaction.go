@@ -1,10 +1,13 @@
 package smtp
 
 import (
+	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"net/textproto"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -142,16 +145,43 @@ func (s *session) skipCopy(c command, err error) bool {
 // sendContent writes the message and the final dot. After an error, the server has not received the whole dot line.
 func (s *session) sendContent() error {
 	s.at = stageContent
-	w := s.conn.client.Text.DotWriter()
-	if err := s.conn.within(s.p.cfg.DataTimeout, func() error { _, err := w.Write(s.msg.content); return err }); err != nil {
+	w, _ := contentWriters.Get().(*bufio.Writer)
+	w.Reset(s.conn.client.Text.W)
+	defer contentWriters.Put(w)
+	defer w.Reset(nil)
+	if err := s.conn.within(s.p.cfg.DataTimeout, func() error { return writeStuffed(w, s.msg.content) }); err != nil {
 		return err
 	}
 	s.at = stageDot
-	return s.conn.within(s.p.cfg.DataTimeout, w.Close)
+	return s.conn.within(s.p.cfg.DataTimeout, func() error {
+		_, _ = w.WriteString(".\r\n") // Flush reports the error
+		if err := w.Flush(); err != nil {
+			return err
+		}
+		return s.conn.client.Text.W.Flush()
+	})
+}
+
+// contentWriters send most messages in one system call. The connection's own buffer would make one for every 4 KiB.
+var contentWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 64<<10) }}
+
+// writeStuffed ends each line with CRLF and doubles a leading dot. textproto's DotWriter does that a byte at a time.
+func writeStuffed(w *bufio.Writer, content []byte) (err error) {
+	for line := range bytes.Lines(content) { // w keeps its first error
+		if line[0] == '.' {
+			_ = w.WriteByte('.')
+		}
+		if n := len(line); n < 2 || string(line[n-2:]) != "\r\n" {
+			_, _ = w.Write(bytes.TrimRight(line, "\r\n"))
+			line = []byte("\r\n")
+		}
+		_, err = w.Write(line)
+	}
+	return err
 }
 
 // earlyRefusal returns the reply of a server that disconnected during the message, or writeErr if there is none. It
-// closes the connection, because textproto would end the partial message with a dot before the next command.
+// closes the connection, because the next command would become part of the message.
 func (s *session) earlyRefusal(writeErr error) error {
 	defer s.conn.close()
 	err := s.conn.within(cleanupTimeout, func() error { _, _, err := s.conn.client.Text.ReadResponse(2); return err })

@@ -8,9 +8,7 @@ import (
 	"encoding/base64"
 	"maps"
 	"mime"
-	"mime/quotedprintable"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -101,15 +99,49 @@ func multipart(subtype string, first part, rest []part) part {
 func text(mediaType, content string) part {
 	return func(b *bytes.Buffer) {
 		b.WriteString("Content-Type: " + mediaType + "; charset=UTF-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
-		w := quotedprintable.NewWriter(b)
-		_, _ = w.Write([]byte(lineFeeds(content))) // a bytes.Buffer does not fail
-		_ = w.Close()
+		b.Write(appendQuotedPrintable(b.AvailableBuffer(), content))
 	}
 }
 
-// lineFeeds converts line breaks to LF. After a lone CR, quotedprintable.Writer can drop the next line break.
-func lineFeeds(s string) string {
-	return strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\r", "\n")
+// isLiteral marks the bytes that quoted-printable does not escape within a line.
+var isLiteral = func() (table [256]bool) {
+	for c := range table {
+		table[c] = c == '\t' || c >= ' ' && c <= '~' && c != '='
+	}
+	return table
+}()
+
+// appendQuotedPrintable encodes like mime/quotedprintable, but copies whole runs. CR, LF and CRLF are each one line break.
+func appendQuotedPrintable(b []byte, s string) []byte {
+	const hex, width = "0123456789ABCDEF", lineLength - len("=")
+	for room := width; s != ""; {
+		n := literalPrefix(s, room)
+		if b, s, room = append(b, s[:n]...), s[n:], room-n; s == "" {
+			break
+		}
+		switch c := s[0]; {
+		case c == '\r' && len(s) > 1 && s[1] == '\n':
+			s = s[1:]
+		case c == '\r' || c == '\n':
+			b, s, room = append(b, "\r\n"...), s[1:], width
+		case room < len("=00"):
+			b, room = append(b, "=\r\n"...), width
+		default:
+			b, s, room = append(b, '=', hex[c>>4], hex[c&15]), s[1:], room-len("=00")
+		}
+	}
+	return b
+}
+
+// literalPrefix counts the leading bytes of s, up to limit, that need no escape. White space at the end of a line needs one.
+func literalPrefix(s string, limit int) (n int) {
+	for head := s[:min(limit, len(s))]; n < len(head) && isLiteral[head[n]]; {
+		n++
+	}
+	if n > 0 && s[n-1] <= ' ' && (n == len(s) || s[n] == '\r' || s[n] == '\n') {
+		n--
+	}
+	return n
 }
 
 // file names the attachment twice: by RFC 2231, and with encoded words for clients that do not support it.
