@@ -35,7 +35,7 @@ var inHref = sync.OnceValue(func() *regexp.Regexp {
 // Fill returns a JSON payload with link in place of its placeholders, and of "http://" or "https://" directly before them.
 // It never modifies payload, and link must need no escaping.
 func Fill(payload []byte, link string) []byte {
-	if !bytes.Contains(payload, []byte(name)) {
+	if !bytes.Contains(payload, []byte("_url")) || !bytes.Contains(payload, []byte(name)) { // a rare first byte is found much faster
 		return payload
 	}
 	for _, p := range placeholders {
