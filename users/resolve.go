@@ -156,9 +156,11 @@ func keepSubscription(d *notifyq.Delivery) {
 
 // The address is null if the user still has the job's recipient, and otherwise where the job may move. A job moves only to an
 // address, and only from one. If its recipient is no longer on record, any device on the channel means that it was a device.
-// The last column is false for most users, and spares them choicesSQL.
+// The last column is false for most users, and spares them choicesSQL. Only the first target of a category asks for its
+// definition, so an unknown user has a row too.
 const resolveSQL = `
-select t.n, u.ref, u.secret, u.erasing, u.time_zone,
+select t.n, u.ref, u.secret, u.erasing is true, coalesce(u.time_zone, ''),
+       case when t.declared <> '' then (select c.definition::text from @user_categories c where c.name = t.declared) end,
        case when not exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.channel = t.channel
                                 and k.canonical = t.canonical and k.removed_at is null and not ` + isDeadSQL + ` offset 0) then
            (select coalesce(case when not coalesce(bool_or(k.device) filter (where k.canonical = t.canonical), bool_or(k.device))
@@ -166,8 +168,9 @@ select t.n, u.ref, u.secret, u.erasing, u.time_zone,
               from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.channel = t.channel) end,
        exists (select from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref and (p.category || '') in (t.category, '') offset 0)
        or exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0)
-  from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[]) with ordinality t (tenant, id, category, channel, canonical, n)
- cross join lateral (select u.tenant, u.ref, u.secret, u.erasing, u.time_zone from @users u where u.tenant = t.tenant and u.id = t.id offset 0) u`
+  from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[])
+       with ordinality t (tenant, id, category, channel, canonical, declared, n)
+  left join lateral (select u.tenant, u.ref, u.secret, u.erasing, u.time_zone from @users u where u.tenant = t.tenant and u.id = t.id offset 0) u on true`
 
 // A resolution is what is stored about one target.
 type resolution struct {
@@ -185,55 +188,63 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 	}
 	c := h.c
 	return c.read(ctx, "resolve users", func(q store.Querier) error {
-		found, err := c.readResolutions(ctx, q, targets)
-		if err == nil && slices.ContainsFunc(targets, func(t *notifyq.Target) bool { return t.Category != "" }) {
-			err = h.refreshCache(ctx, q)
+		if slices.ContainsFunc(targets, func(t *notifyq.Target) bool { return t.Category != "" }) {
+			if err := h.refreshCache(ctx, q); err != nil {
+				return err
+			}
 		}
+		found, categories, err := h.readResolutions(ctx, q, targets)
 		if err != nil {
 			return err
 		}
-		refs, names := map[uuid.UUID]bool{}, map[string]bool{}
+		refs := map[uuid.UUID]bool{}
 		for i, t := range targets {
-			if !t.Essential && t.Category != "" {
-				names[h.declaredName(t.Category)] = true
-			}
 			if !t.Essential && found[i].mayHaveChosen {
 				refs[found[i].ref] = true
 			}
 		}
-		var categories map[string]Category
 		var chosen map[uuid.UUID]choices
-		if len(names) > 0 { // not from the cache, which would let a job pass in a new opt-in category
-			categories, err = c.categories(ctx, q, namedCategoriesSQL, slices.Collect(maps.Keys(names)))
-		}
-		if len(refs) > 0 && err == nil {
-			chosen, err = c.loadChoices(ctx, q, slices.Collect(maps.Keys(refs))...)
-		}
-		if err != nil {
-			return err
+		if len(refs) > 0 {
+			if chosen, err = c.loadChoices(ctx, q, slices.Collect(maps.Keys(refs))...); err != nil {
+				return err
+			}
 		}
 		for i, t := range targets {
-			category := categories[h.declaredName(t.Category)]
+			category := categories[t.Category]
 			c.apply(t, &found[i], t.Essential || chosen[found[i].ref].allow(t.Category, category.via(t.Channel), t.Channel))
 		}
 		return nil
 	})
 }
 
-func (c *Client) readResolutions(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, error) {
+// readResolutions also returns the targets' categories. Those in the cache would let a job pass in a new opt-in category.
+func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
 	var rows columns
+	asked := map[string]bool{"": true}
 	for _, t := range targets {
-		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), c.core.Canonical(string(t.Channel), t.Recipient))
+		declared := ""
+		if !t.Essential && !asked[t.Category] {
+			declared, asked[t.Category] = h.declaredName(t.Category), true
+		}
+		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), h.c.core.Canonical(string(t.Channel), t.Recipient), declared)
 	}
-	found := make([]resolution, len(targets))
+	found, categories := make([]resolution, len(targets)), map[string]Category{}
 	var n int
 	var r resolution
-	var address pgtype.Text
-	columns := []any{&n, (*[16]byte)(&r.ref), &r.secret, &r.erasing, &r.zone, &address, &r.mayHaveChosen}
-	return found, c.query(ctx, q, resolveSQL, rows.args(), columns, func() error {
-		r.current, r.address = !address.Valid, address.String
-		found[n-1] = r
-		return nil
+	var ref pgtype.UUID
+	var address, definition pgtype.Text
+	columns := []any{&n, &ref, &r.secret, &r.erasing, &r.zone, &definition, &address, &r.mayHaveChosen}
+	return found, categories, h.c.query(ctx, q, resolveSQL, rows.args(), columns, func() (err error) {
+		if ref.Valid {
+			r.ref, r.current, r.address = ref.Bytes, !address.Valid, address.String
+			found[n-1] = r
+		}
+		if definition.Valid {
+			var category Category
+			err = json.Unmarshal([]byte(definition.String), &category)
+			categories[targets[n-1].Category] = category
+		}
+		return err
 	})
 }
 
