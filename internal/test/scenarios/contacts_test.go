@@ -95,6 +95,9 @@ func templatesAreRendered(l *ledger, fail failFunc) {
 		if bytes.Contains(c.Payload, []byte("$notifyqTemplate")) || bytes.Contains(c.Payload, []byte("{{")) {
 			fail("%v has the payload %s", c, c.Payload)
 		}
+		if want := sharedContent(c.job.requests[0].step); c.job.primary == nil && c.messages[0].Shared != want {
+			fail("%v has the shared content %q instead of %q", c, c.messages[0].Shared, want)
+		}
 		if broken := size.Check(size.Format(strings.ToLower(string(c.Channel))), c.Payload); len(broken) > 0 {
 			fail("%v: %s %s", c, broken[0].Field, broken[0].Rule)
 		}

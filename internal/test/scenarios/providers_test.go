@@ -63,6 +63,7 @@ type message struct {
 	Template     json.RawMessage `json:"$notifyqTemplate,omitempty"`
 	Answers      string          `json:"answers,omitempty"`
 	Prepare      string          `json:"prepare,omitempty"`
+	Shared       string          `json:"shared,omitempty"`
 	Subscription *subscription   `json:"subscription,omitempty"`
 	Digest       *struct {
 		Items []struct{ Payload message }

@@ -145,12 +145,16 @@ func (r *runner) backlogOf(ctx context.Context, s step, at moment) (int, error) 
 
 // schedule uses the application's transaction if the step has the argument tx. Like an application, it retries after a deadlock.
 func (r *runner) schedule(ctx context.Context, s step) (scheduled notifyq.Scheduled, err error) {
+	n := notification(s)
+	if n.Payload, err = r.withSharedContent(ctx, s, n.Payload); err != nil {
+		return scheduled, err
+	}
 	if !s.has("tx") {
-		return r.app.Schedule(ctx, notification(s))
+		return r.app.Schedule(ctx, n)
 	}
 	err = dbpool.RetryConflicts(ctx, func() error {
 		return pgx.BeginFunc(ctx, r.db.Pool, func(tx pgx.Tx) (err error) {
-			scheduled, err = r.app.ScheduleTx(ctx, tx, notification(s))
+			scheduled, err = r.app.ScheduleTx(ctx, tx, n)
 			return err
 		})
 	})

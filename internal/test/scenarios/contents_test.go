@@ -1,0 +1,29 @@
+package scenarios
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// sharedContent returns the text that a request shares with others of its tenant, or "". It depends on the key, so it takes no
+// random number from the generator. A digest item cannot refer to content.
+func sharedContent(s step) string {
+	key := s.text("key")
+	if s.verb != "send" || s.has("digest") || key[len(key)-1]%3 == 0 {
+		return ""
+	}
+	return fmt.Sprintf("content %d of tenant %s", key[len(key)-1]%3, s.text("tenant"))
+}
+
+func (r *runner) withSharedContent(ctx context.Context, s step, payload []byte) ([]byte, error) {
+	text := sharedContent(s)
+	if text == "" {
+		return payload, nil
+	}
+	id, err := r.client(s).StoreContent(ctx, text)
+	return strictjson.WithMember(payload, "shared", fmt.Appendf(nil, `{"$contentRef":%q}`, id)), err
+}
+
+func (c *call) hasSharedContent() bool { return c.messages[0].Shared != "" }
