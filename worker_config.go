@@ -92,9 +92,9 @@ type WorkerConfig struct {
 	// what it expects to start within half a second, and releases a job that has waited for a second. A
 	// [BatchProvider] adds room for its batches to the default.
 	BatchSize int
-	// PayloadMemoryBytes limits the total size of the large or shared payloads that are being delivered. A quarter is
-	// reserved for payloads of up to 1 MiB, and each part can be exceeded by one payload. Providers make copies, so allow
-	// the process about six times this amount. The default is 32 MiB and the minimum 1 MiB.
+	// PayloadMemoryBytes limits the total size of the large or shared payloads that are being delivered, and of their cached
+	// contents. A quarter is reserved for payloads of up to 1 MiB, and each part can be exceeded by one payload and its contents.
+	// Providers make copies, so allow the process about six times this amount. The default is 32 MiB and the minimum 1 MiB.
 	PayloadMemoryBytes int
 	// PollInterval is how often an idle worker looks for due jobs. The default is 1 s and the minimum 10 ms.
 	PollInterval time.Duration
