@@ -129,9 +129,8 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 const (
 	setCategorySQL = `
 insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on conflict (name) do update set definition = excluded.definition`
-	categoriesSQL      = `select c.name, c.definition::text from @user_categories c order by c.name`
-	namedCategoriesSQL = `select c.name, c.definition::text from @user_categories c where c.name = any($1::text[])`
-	deleteCategorySQL  = `delete from @user_categories c where c.name = $1 returning true`
+	categoriesSQL     = `select c.name, c.definition::text from @user_categories c order by c.name`
+	deleteCategorySQL = `delete from @user_categories c where c.name = $1 returning true`
 )
 
 // SetCategory declares or replaces a category for all tenants, so a client from [Client.ForTenant] cannot call it. The name has
@@ -160,7 +159,7 @@ func (c *Client) lockCategories(ctx context.Context, q store.Querier) (map[strin
 	if err := c.lock(ctx, q, "categories"); err != nil {
 		return nil, err
 	}
-	return c.categories(ctx, q, categoriesSQL)
+	return c.categories(ctx, q)
 }
 
 // storeCategory also adds the category to all, which is from lockCategories.
@@ -210,17 +209,16 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 // Categories returns all categories by name.
 func (c *Client) Categories(ctx context.Context) (all map[string]Category, err error) {
 	err = c.read(ctx, "list categories", func(q store.Querier) (err error) {
-		all, err = c.categories(ctx, q, categoriesSQL)
+		all, err = c.categories(ctx, q)
 		return err
 	})
 	return all, err
 }
 
-// categories runs categoriesSQL or namedCategoriesSQL.
-func (c *Client) categories(ctx context.Context, q store.Querier, sql string, args ...any) (map[string]Category, error) {
+func (c *Client) categories(ctx context.Context, q store.Querier) (map[string]Category, error) {
 	all := map[string]Category{}
 	var name, definition string
-	err := c.query(ctx, q, sql, args, []any{&name, &definition}, func() error {
+	err := c.query(ctx, q, categoriesSQL, nil, []any{&name, &definition}, func() error {
 		var cat Category
 		err := json.Unmarshal([]byte(definition), &cat)
 		all[name] = cat

@@ -259,7 +259,7 @@ const isEssentialSQL = `not p.override and p.tenant = '' and p.rules ->> 'essent
 // defaultPreferences returns an entry for each declared channel. It adds one for linked if that is set and is not declared,
 // because a link must keep working after its category has changed.
 func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked subject) ([]Preference, error) {
-	categories, err := c.categories(ctx, q, categoriesSQL)
+	categories, err := c.categories(ctx, q)
 	if err != nil {
 		return nil, err
 	}

@@ -83,7 +83,7 @@ func (h *hooks) refreshCache(ctx context.Context, q store.Querier) error {
 	if time.Since(h.cache.Load().readAt) <= gate.CacheFor {
 		return nil
 	}
-	all, err := h.c.categories(ctx, q, categoriesSQL)
+	all, err := h.c.categories(ctx, q)
 	if err != nil {
 		return err
 	}
