@@ -181,6 +181,7 @@ type Engine struct {
 	recorder     *recorder
 	renewer      *leaseRenewer
 	loader       loader
+	spare        chan func() // see spawn
 	newRedrive   chan struct{}
 	newSweep     chan struct{}
 	usageRead    chan struct{}
@@ -223,7 +224,8 @@ func New(cfg Config) *Engine {
 	e.starter = newStarter(e)
 	e.recorder = newRecorder(e)
 	e.renewer = newLeaseRenewer(e)
-	e.launch, e.record = func(j *Job) { go e.runFrom(j) }, e.recorder.Add
+	e.spare = make(chan func())
+	e.launch, e.record = func(j *Job) { e.spawn(func() { e.runFrom(j) }) }, e.recorder.Add
 	e.newRedrive, e.newSweep, e.usageRead = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	e.searchFloors = make(chan struct{}, 1)
 	e.orphans = orphan.New(orphan.Config{Release: e.releaseOrphans, Random: cfg.Random})

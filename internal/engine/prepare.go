@@ -125,7 +125,7 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 	defer cancel()
 	failed := func(text string) Prepared { return Prepared{Failure: &Result{Class: ClassTransient, Error: text}} }
 	own, done := &Job{Claimed: new(*j.Claimed), claimedAt: j.claimedAt, verdict: j.verdict}, make(chan Prepared, 1)
-	go func() {
+	e.spawn(func() {
 		p := failed("prepare: the hook panicked or ended its goroutine")
 		defer func() {
 			if panicked := recover(); panicked != nil {
@@ -135,7 +135,7 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 			done <- p
 		}()
 		p = e.cfg.Prepare(ctx, own)
-	}()
+	})
 	select {
 	case p := <-done:
 		return p

@@ -50,7 +50,7 @@ func (s *starter) add(j *Job) {
 		jobs = j.batch.jobs
 	}
 	if slices.ContainsFunc(jobs, (*Job).needsPreparing) {
-		go s.e.prepare(jobs)
+		s.e.spawn(func() { s.e.prepare(jobs) })
 	} else {
 		s.enqueue(jobs...)
 	}
