@@ -2,6 +2,7 @@ package smtp
 
 import (
 	"errors"
+	"sync"
 
 	"github.com/google/uuid"
 
@@ -23,6 +24,18 @@ type outgoing struct {
 	content []byte
 }
 
+// messageBuffers holds the buffers of sent messages of up to maxReusedBytes.
+var messageBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+const maxReusedBytes = 256 << 10
+
+// release ends the use of m.content.
+func (m *outgoing) release() {
+	if cap(m.content) <= maxReusedBytes {
+		messageBuffers.Put(new(m.content[:0]))
+	}
+}
+
 // compose validates and renders a delivery before any connection is used. Its errors are permanent.
 func (p *Provider) compose(d notifyq.Delivery) (*outgoing, error) {
 	if d.Key == uuid.Nil {
@@ -34,7 +47,8 @@ func (p *Provider) compose(d notifyq.Delivery) (*outgoing, error) {
 	}
 	m.Headers = withJobTag(m.Headers, p.cfg.Host, m.Key)
 	id := m.Key + "@" + p.idDomain
-	return &outgoing{Message: m, id: id, given: address.Bare(d.Recipient), content: render.Message(id, m)}, nil
+	buf, _ := messageBuffers.Get().(*[]byte)
+	return &outgoing{Message: m, id: id, given: address.Bare(d.Recipient), content: render.Append(*buf, id, m)}, nil
 }
 
 // downgrade drops the cc and bcc addresses that need SMTPUTF8, and reports whether the email can now be sent without it.

@@ -77,6 +77,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 	if err != nil {
 		return notifyq.Receipt{}, notifyq.Permanent(fmt.Errorf("smtp: %w", err))
 	}
+	defer msg.release()
 	return p.send(ctx, msg)
 }
 

@@ -23,8 +23,11 @@ const (
 )
 
 // Message renders m with CRLF line endings and without a Bcc header. id is the Message-ID without angle brackets.
-func Message(id string, m email.Message) []byte {
-	b := bytes.NewBuffer(make([]byte, 0, estimateSize(m)))
+func Message(id string, m email.Message) []byte { return Append(nil, id, m) }
+
+// Append is like [Message], but appends to buf.
+func Append(buf []byte, id string, m email.Message) []byte {
+	b := bytes.NewBuffer(slices.Grow(buf, estimateSize(m)))
 	writeFolded(b, "Date", time.Now().Format(time.RFC1123Z))
 	writeFolded(b, "Message-ID", "<"+id+">")
 	writeFolded(b, "From", addressList(m.From))
@@ -135,7 +138,11 @@ func appendQuotedPrintable(b []byte, s string) []byte {
 
 // literalPrefix counts the leading bytes of s, up to limit, that need no escape. White space at the end of a line needs one.
 func literalPrefix(s string, limit int) (n int) {
-	for head := s[:min(limit, len(s))]; n < len(head) && isLiteral[head[n]]; {
+	head := s[:min(limit, len(s))]
+	for h := head; len(h) >= 4 && isLiteral[h[0]] && isLiteral[h[1]] && isLiteral[h[2]] && isLiteral[h[3]]; h = h[4:] {
+		n += 4
+	}
+	for n < len(head) && isLiteral[head[n]] {
 		n++
 	}
 	if n > 0 && s[n-1] <= ' ' && (n == len(s) || s[n] == '\r' || s[n] == '\n') {
