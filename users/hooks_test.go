@@ -117,3 +117,15 @@ func TestValidatorsSeeRenderedPayloadsInAnyOrder(t *testing.T) {
 	}
 	require.ErrorContains(t, schedule(`{"text":"new"}`, validators), "call templates.Set.Attach")
 }
+
+func TestOptInAppliesAfterAnUnknownUser(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, OptIn: true})
+	a.put(person("ann", "ann@example.com"))
+	ann := notifyq.Target{User: "ann", Category: news("a").Category, Channel: email, Recipient: "ann@example.com"}
+	unknown := ann
+	unknown.User = "nobody"
+	require.NoError(t, a.worker.Resolve(t.Context(), []*notifyq.Target{&unknown, &ann}))
+	require.Equal(t, "unknown_user", unknown.Unreachable)
+	require.Equal(t, notifyq.UnreachablePreference, ann.Unreachable)
+}
