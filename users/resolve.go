@@ -158,9 +158,8 @@ func keepSubscription(d *notifyq.Delivery) {
 // address, and only from one. If its recipient is no longer on record, any device on the channel means that it was a device.
 // The last column is false for most users, and spares them choicesSQL. Only the first target of a category asks for its
 // definition, so an unknown user has a row too.
-const resolveSQL = `
-select t.n, u.ref, u.secret, u.erasing is true, coalesce(u.time_zone, ''),
-       case when t.declared <> '' then (select c.definition::text from @user_categories c where c.name = t.declared) end,
+const resolutionSQL = `
+       t.n, u.ref, u.secret, u.erasing is true, coalesce(u.time_zone, ''),
        case when not exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.channel = t.channel
                                 and k.canonical = t.canonical and k.removed_at is null and not ` + isDeadSQL + ` offset 0) then
            (select coalesce(case when not coalesce(bool_or(k.device) filter (where k.canonical = t.canonical), bool_or(k.device))
@@ -171,6 +170,12 @@ select t.n, u.ref, u.secret, u.erasing is true, coalesce(u.time_zone, ''),
   from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[])
        with ordinality t (tenant, id, category, channel, canonical, declared, n)
   left join lateral (select u.tenant, u.ref, u.secret, u.erasing, u.time_zone from @users u where u.tenant = t.tenant and u.id = t.id offset 0) u on true`
+
+const (
+	resolveSQL = `select case when t.declared <> '' then (select c.definition::text from @user_categories c where c.name = t.declared) end,` + resolutionSQL
+	// resolveUsersSQL does not mention the categories, so that a login code never waits for their table.
+	resolveUsersSQL = `select null::text,` + resolutionSQL
+)
 
 // A resolution is what is stored about one target.
 type resolution struct {
@@ -220,11 +225,11 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 // readResolutions also returns the targets' categories. Those in the cache would let a job pass in a new opt-in category.
 func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
 	var rows columns
-	asked := map[string]bool{"": true}
+	sql, asked := resolveUsersSQL, map[string]bool{"": true}
 	for _, t := range targets {
 		declared := ""
 		if !t.Essential && !asked[t.Category] {
-			declared, asked[t.Category] = h.declaredName(t.Category), true
+			sql, declared, asked[t.Category] = resolveSQL, h.declaredName(t.Category), true
 		}
 		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), h.c.core.Canonical(string(t.Channel), t.Recipient), declared)
 	}
@@ -233,8 +238,8 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 	var r resolution
 	var ref pgtype.UUID
 	var address, definition pgtype.Text
-	columns := []any{&n, &ref, &r.secret, &r.erasing, &r.zone, &definition, &address, &r.mayHaveChosen}
-	return found, categories, h.c.query(ctx, q, resolveSQL, rows.args(), columns, func() (err error) {
+	columns := []any{&definition, &n, &ref, &r.secret, &r.erasing, &r.zone, &address, &r.mayHaveChosen}
+	return found, categories, h.c.query(ctx, q, sql, rows.args(), columns, func() (err error) {
 		if ref.Valid {
 			r.ref, r.current, r.address = ref.Bytes, !address.Valid, address.String
 			found[n-1] = r
