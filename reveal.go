@@ -213,11 +213,32 @@ func withShownLink(payload []byte, link string) []byte {
 		return payload
 	}
 	for _, spelling := range slices.Compact([]string{link, html.EscapeString(link), url.QueryEscape(link)}) {
-		if bytes.Contains(payload, []byte(spelling)) {
-			payload = bytes.ReplaceAll(payload, []byte(spelling), []byte(shownLink))
-		}
+		payload = replaceLink(payload, []byte(spelling))
 	}
 	return optout.Fill(payload, shownLink)
+}
+
+// replaceLink is bytes.ReplaceAll with shownLink. It searches for the link's end, because package bytes takes many times as long
+// to find a long string, and this runs for every mail.
+func replaceLink(payload, link []byte) []byte {
+	var out []byte
+	skipped := max(len(link)-16, 0)
+	for at := 0; at+len(link) <= len(payload); {
+		i := bytes.Index(payload[at+skipped:], link[skipped:])
+		if i < 0 {
+			break
+		}
+		if at += i; !bytes.HasPrefix(payload[at:], link) {
+			at++
+			continue
+		}
+		out = append(append(slices.Grow(out, len(payload)), payload[:at]...), shownLink...)
+		payload, at = payload[at+len(link):], 0
+	}
+	if out == nil {
+		return payload
+	}
+	return append(out, payload...)
 }
 
 func checksum(message []byte) uint16 { return uint16(crc32.ChecksumIEEE(message)) }
