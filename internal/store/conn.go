@@ -190,7 +190,6 @@ func rollBack(ctx context.Context, conn *pgx.Conn, cause error) error {
 	if conn.IsClosed() {
 		return cause
 	}
-	clear(traitsOf(conn).prepared) // pgx may have dropped them
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	if _, err := conn.Exec(ctx, `rollback`); err != nil {
@@ -230,8 +229,9 @@ type connTraits struct {
 	since17 bool // PostgreSQL 17 or later
 	since   time.Time
 
-	uncached bool            // prepares every statement again
-	prepared map[string]bool // see Unit
+	// prepared has the statements that Units have prepared, and whether they are still valid. It is nil if the query mode
+	// allows no named statements.
+	prepared map[string]bool
 }
 
 const traitsKey = "notifyq: traits"
@@ -245,8 +245,9 @@ func traitsOf(conn *pgx.Conn) connTraits {
 			textual: mode == pgx.QueryExecModeExec || mode == pgx.QueryExecModeSimpleProtocol,
 			since17: major(conn.PgConn().ParameterStatus("server_version")) >= 17,
 			since:   time.Now(),
-
-			uncached: mode == pgx.QueryExecModeDescribeExec, prepared: map[string]bool{},
+		}
+		if mode == pgx.QueryExecModeCacheStatement {
+			is.prepared = map[string]bool{}
 		}
 		data[traitsKey] = is
 	}

@@ -134,12 +134,18 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 		sql, c = gatedJobValuesSQL, gatedJobColumns
 	}
 	stored, err := collect(ctx, q, s.sql(sql), c.scalarArgs(j, pgUUID(in.ID), in.ScheduledAt, in.CreatedAt), pgx.RowTo[int])
-	if err != nil || len(stored) == 0 {
-		return out, err
-	}
+	inserted, interrupted := len(stored) > 0, err != nil && ctx.Err() != nil && Code(err) == ""
 	// A cancellation between the two inserts would leave half a job in a transaction that can still commit.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
+	if interrupted { // database/sql also reports a cancellation that came after the statement
+		if found, failed := s.ReadBack(ctx, q, []NewJob{*j}); failed == nil && found[0].ID == in.ID {
+			inserted = true
+		}
+	}
+	if !inserted {
+		return out, err
+	}
 	_, err = q.Exec(ctx, s.sql(queueValuesSQL),
 		uniformJobColumns.scalarArgs(j, pgUUID(in.ID), in.NextAttemptAt, in.CreatedAt, optionalTime(j.ExpiresAt), j.Hooks().Mark(subqueue))...)
 	s.largeGroups.note(j, subqueue)

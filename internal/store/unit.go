@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -17,12 +18,12 @@ type Unit struct {
 	// OldSnapshot means that the isolation level is above READ COMMITTED. It is set by the first query.
 	OldSnapshot bool
 
-	q       Querier
-	send    func(context.Context, *pgx.Batch) pgx.BatchResults // nil if q cannot pipeline
-	pending []deferred
-	open    bool // the transaction or savepoint exists
-	// prepared has the statements that may share a batch with the savepoint. It is nil if there is no such restriction.
-	prepared map[string]bool
+	q         Querier
+	send      func(context.Context, *pgx.Batch) pgx.BatchResults // nil if q cannot pipeline
+	pending   []deferred
+	open      bool      // the transaction or savepoint exists
+	savepoint string    // empty in our own transaction
+	preparing *pgx.Conn // the caller's connection, if it prepares statements; see openSavepoint
 }
 
 type deferred struct {
@@ -32,10 +33,6 @@ type deferred struct {
 }
 
 const (
-	savepointSQL   = `savepoint notifyq_unit`
-	undoUnitSQL    = `rollback to savepoint notifyq_unit`
-	releaseUnitSQL = `release savepoint notifyq_unit`
-
 	// One statement does all of this, because database/sql needs a round trip for each.
 	beginUnitSQL = `
 select current_setting('server_encoding'), current_setting('client_encoding'),
@@ -49,20 +46,23 @@ select current_setting('server_encoding'), current_setting('client_encoding'),
 // Atomically runs do as a Unit. q is a caller's transaction, which stays usable after an error, or a pool, for a transaction
 // like that of InTx. The named advisory locks are taken first, in order and in shared mode.
 func Atomically(ctx context.Context, q Querier, sharedLocks []string, do func(u *Unit) error) error {
-	u := &Unit{q: q}
+	u := &Unit{q: q, savepoint: "notifyq_unit"}
 	switch q := q.(type) {
 	case *pgxpool.Pool:
 		return onConn(ctx, q, func(conn *pgx.Conn) error { return u.inOwnTx(ctx, conn, sharedLocks, do) })
 	case *sqlQuerier:
 		defer func(was bool) { q.begun = was }(q.begun)
 		q.begun = true // the savepoint and beginUnitSQL make its checks
+	case *Unit:
+		// A cancellation can leave this savepoint behind. It must not hide the outer one.
+		u.savepoint = q.savepoint + "_inner"
 	case pgx.Tx:
 		if conn := q.Conn(); conn != nil {
 			if err := checkEncoding(conn); err != nil {
 				return err
 			}
-			if u.send, u.prepared = q.SendBatch, traitsOf(conn).prepared; traitsOf(conn).uncached {
-				clear(u.prepared)
+			if u.send = q.SendBatch; !traitsOf(conn).textual {
+				u.preparing = conn
 			}
 		}
 	}
@@ -73,7 +73,7 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, sharedLocks []string
 	if err := checkEncoding(conn); err != nil {
 		return err
 	}
-	u.q, u.send = conn, conn.SendBatch
+	u.q, u.send, u.savepoint = conn, conn.SendBatch, ""
 	err := u.run(ctx, beginSQL, sharedLocks, do)
 	if err == nil {
 		u.Defer(`select `+committingSQL+`, `+durabilityWriteSQL, nil, nil)
@@ -88,7 +88,7 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, sharedLocks []string
 func (u *Unit) inSavepoint(ctx context.Context, sharedLocks []string, do func(u *Unit) error) error {
 	// The caller may commit after ctx has ended or do has panicked, so the savepoint must be resolved regardless.
 	defer u.undo(ctx)
-	if err := u.run(ctx, savepointSQL, sharedLocks, do); Code(err) == noTransactionCode {
+	if err := u.run(ctx, `savepoint `+u.savepoint, sharedLocks, do); Code(err) == noTransactionCode {
 		return ErrNoTransaction
 	} else if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (u *Unit) inSavepoint(ctx context.Context, sharedLocks []string, do func(u 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer cancel()
 	u.Defer(restorePinnedSQL, nil, nil)
-	err := u.query(ctx, releaseUnitSQL, nil, nil)
+	err := u.query(ctx, `release savepoint `+u.savepoint, nil, nil)
 	u.open = err != nil
 	return err
 }
@@ -108,8 +108,8 @@ func (u *Unit) undo(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer cancel()
-	if _, err := u.q.Exec(ctx, undoUnitSQL); err == nil {
-		_, _ = u.q.Exec(ctx, releaseUnitSQL)
+	if _, err := u.q.Exec(ctx, `rollback to savepoint `+u.savepoint); err == nil {
+		_, _ = u.q.Exec(ctx, `release savepoint `+u.savepoint)
 	}
 }
 
@@ -146,21 +146,69 @@ func (u *Unit) Defer(sql string, args []any, collect func(rows pgx.Rows) error) 
 // Flush runs the deferred statements.
 func (u *Unit) Flush(ctx context.Context) error {
 	all := u.pending
-	if u.pending = nil; u.open || u.prepared == nil {
+	if u.pending = nil; u.open || u.preparing == nil || len(all) <= openingStatements {
 		return u.execute(ctx, all)
 	}
-	// pgx prepares a batch's new statements before it runs the first. That can fail, as on a locked or missing table, so the
-	// savepoint must already exist.
-	early := 0
-	for _, d := range all {
-		if !u.prepared[d.sql] {
-			early, u.prepared[d.sql] = 1, true
+	return u.openSavepoint(ctx, all[:openingStatements], all[openingStatements:])
+}
+
+// openingStatements is the number of statements that run defers. They use no table.
+const openingStatements = 2
+
+// openSavepoint runs the first batch. pgx prepares a batch's new statements before it runs any. That can fail, as on a locked table,
+// and would abort the caller's transaction. The queries therefore join the savepoint only if they are known to be prepared.
+// They are prepared explicitly, because pgx's cache drops statements without notice.
+func (u *Unit) openSavepoint(ctx context.Context, opening, queries []deferred) error {
+	valid := traitsOf(u.preparing).prepared
+	ready := valid != nil
+	for i := 0; i < len(queries) && valid != nil; i++ {
+		queries[i].sql += "\n" // other uses of the query stay in pgx's cache
+		ready = ready && valid[queries[i].sql] && isPrepared(ctx, u.preparing, queries[i].sql)
+	}
+	if !ready {
+		if err := u.execute(ctx, opening); err != nil {
+			return err
+		}
+		if err := prepareQueries(ctx, u.preparing, queries); err != nil {
+			return err
+		}
+		opening = nil
+	}
+	err := u.execute(ctx, slices.Concat(opening, queries))
+	if Code(err) != "" { // the server may have lost the statements, or their result types may have changed
+		for sql := range valid {
+			valid[sql] = false
 		}
 	}
-	if err := u.execute(ctx, all[:early]); err != nil {
-		return err
+	return err
+}
+
+// isPrepared detects that the application has called DeallocateAll. With a cancelled context, pgx does not contact the server.
+func isPrepared(ctx context.Context, conn *pgx.Conn, sql string) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	_, err := conn.Prepare(ctx, sql, sql)
+	return err == nil
+}
+
+func prepareQueries(ctx context.Context, conn *pgx.Conn, queries []deferred) error {
+	valid := traitsOf(conn).prepared
+	if valid == nil {
+		return nil
 	}
-	return u.execute(ctx, all[early:])
+	for _, d := range queries {
+		if ok, exists := valid[d.sql]; exists && !ok {
+			if err := conn.Deallocate(ctx, d.sql); err != nil {
+				return err
+			}
+			delete(valid, d.sql)
+		}
+		if _, err := conn.Prepare(ctx, d.sql, d.sql); err != nil {
+			return err
+		}
+		valid[d.sql] = true
+	}
+	return nil
 }
 
 func (u *Unit) execute(ctx context.Context, all []deferred) (err error) {
@@ -174,10 +222,7 @@ func (u *Unit) execute(ctx context.Context, all []deferred) (err error) {
 	for _, d := range all {
 		b.Queue(d.sql, d.args...).Query(d.collect)
 	}
-	if err = u.send(ctx, b).Close(); err != nil {
-		clear(u.prepared) // pgx drops a failed batch's statements from its cache
-	}
-	return err
+	return u.send(ctx, b).Close()
 }
 
 func (u *Unit) query(ctx context.Context, sql string, args []any, collect func(rows pgx.Rows) error) error {

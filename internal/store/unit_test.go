@@ -1,0 +1,120 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/stretchr/testify/require"
+)
+
+func TestAUnitSurvivesAFailureWhateverPgxHasCached(t *testing.T) {
+	t.Parallel()
+	b, ctx := newTestStore(t), t.Context()
+	const read = `select * from probe`
+	for name, forget := range map[string]func(pgx.Tx){
+		"nothing": func(pgx.Tx) {},
+		"evicted": func(tx pgx.Tx) {
+			for i := range 10 {
+				_, _ = tx.Exec(ctx, fmt.Sprint("select $1::int + ", i), 1)
+			}
+		},
+		"deallocated": func(tx pgx.Tx) { _ = tx.Conn().DeallocateAll(ctx) },
+		"failed elsewhere": func(tx pgx.Tx) {
+			_ = pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return queryPinned(ctx, tx, read, nil, skipRows) })
+		},
+	} {
+		for mode := pgx.QueryExecModeCacheStatement; mode <= pgx.QueryExecModeSimpleProtocol; mode++ {
+			t.Run(fmt.Sprint(name, ", ", mode), func(t *testing.T) {
+				cfg := b.Pool.Config().ConnConfig
+				cfg.DefaultQueryExecMode, cfg.StatementCacheCapacity, cfg.DescriptionCacheCapacity = mode, 8, 8
+				conn, err := pgx.ConnectConfig(ctx, cfg)
+				require.NoError(t, err)
+				defer func() { _ = conn.Close(ctx) }()
+				tx, err := conn.Begin(ctx)
+				require.NoError(t, err)
+				exec := func(text string) {
+					_, err := tx.Exec(ctx, text)
+					require.NoError(t, err)
+				}
+				call := func() error {
+					return Atomically(ctx, tx, nil, func(u *Unit) error { return u.query(ctx, read, nil, nil) })
+				}
+				for range 2 {
+					exec(`create temporary table probe ()`)
+					require.NoError(t, call())
+					exec(`drop table probe`)
+					forget(tx)
+					require.Equal(t, "42P01", Code(call()))
+				}
+				exec(`create temporary table probe ()`)
+				require.NoError(t, call())
+				exec(`alter table probe add column added int`)
+				_ = call() // a prepared statement fails once after its result has changed
+				require.NoError(t, call())
+			})
+		}
+	}
+}
+
+// lateCancel ends a context after the server has run a statement, and before database/sql has returned its rows.
+type lateCancel struct {
+	tx     *sql.Tx
+	after  string // a part of the statement
+	cancel context.CancelFunc
+}
+
+func (l *lateCancel) QueryContext(ctx context.Context, text string, args ...any) (*sql.Rows, error) {
+	rows, err := l.tx.QueryContext(context.WithoutCancel(ctx), text, args...)
+	if err != nil || l.after == "" || !strings.Contains(text, l.after) {
+		return rows, err
+	}
+	defer rows.Close()
+	l.after = ""
+	l.cancel()
+	return nil, ctx.Err()
+}
+
+func TestALateCancellationLeavesNothingHalfDone(t *testing.T) {
+	t.Parallel()
+	b := newTestStore(t)
+	db := stdlib.OpenDBFromPool(b.Pool)
+	defer func() { _ = db.Close() }()
+	for name, do := range map[string]func(context.Context, *lateCancel, Querier) error{
+		"nested units": func(ctx context.Context, l *lateCancel, q Querier) error {
+			return Atomically(ctx, q, nil, func(u *Unit) error {
+				_, err := b.store.Insert(ctx, u, []NewJob{aJob()}, []int{0})
+				require.NoError(t, err)
+				l.after = "savepoint"
+				return Atomically(ctx, u, nil, func(*Unit) error { return nil })
+			})
+		},
+		"two inserts": func(ctx context.Context, l *lateCancel, q Querier) error {
+			l.after = "on conflict"
+			_, err := b.store.insertValues(ctx, q, new(aJob()), 0)
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tx, err := db.BeginTx(t.Context(), nil)
+			require.NoError(t, err)
+			defer func() { _ = tx.Rollback() }()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			l, want := &lateCancel{tx: tx, cancel: cancel}, 0
+			if InSQLTx(ctx, l, func(q Querier) error { return do(ctx, l, q) }) == nil {
+				want = 2
+			}
+			require.ErrorIs(t, ctx.Err(), context.Canceled)
+			var rows int
+			count := b.store.expand(`select (select count(*) from @notifications) + (select count(*) from @notification_queue)`)
+			require.NoError(t, tx.QueryRowContext(t.Context(), count).Scan(&rows))
+			require.Equal(t, want, rows)
+		})
+	}
+}
