@@ -113,7 +113,7 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 				return nil, err
 			}
 			results, err := b.StoreIn(ctx, q)
-			if err == nil && tx != nil {
+			if err == nil && tx != nil && !store.IsOwnUnit(q) { // Notify wakes workers after its own commit
 				b.WakeAfterCommit(ctx)
 			}
 			all, err := c.allScheduled(results, err)

@@ -5,8 +5,10 @@ import (
 	"database/sql"
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -240,3 +242,31 @@ func TestNotifyScansNoSmallTableInTheCallersTransaction(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, before, scans())
 }
+
+func TestNotifyDoesNotWatchItsOwnCommit(t *testing.T) {
+	t.Parallel()
+	db, checks := dbtest.New(t), &commitChecks{}
+	a := newAppOn(t, db, connect(t, db, func(cfg *pgx.ConnConfig) { cfg.Tracer = checks }), users.Via{Channel: email})
+	a.put(person("ann", "ann@example.com"))
+	a.notify(news("own", "ann"))
+	tx := a.begin()
+	_, err := a.In(tx).Notify(t.Context(), news("joined", "ann"))
+	require.NoError(t, err)
+	var id int64
+	require.NoError(t, tx.QueryRow(t.Context(), `select pg_current_xact_id()::text::bigint`).Scan(&id))
+	require.Eventually(t, func() bool { return checks.first.Load() != 0 }, patience, time.Millisecond)
+	require.Equal(t, id, checks.first.Load())
+}
+
+// commitChecks records the first transaction whose status is read.
+type commitChecks struct{ first atomic.Int64 }
+
+func (c *commitChecks) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
+	if strings.Contains(q.SQL, "pg_xact_status") {
+		ids, _ := q.Args[0].([]int64)
+		c.first.CompareAndSwap(0, ids[0])
+	}
+	return ctx
+}
+
+func (*commitChecks) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}

@@ -258,3 +258,9 @@ func (u *Unit) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	}
 	return u.q.QueryRow(ctx, sql, args...)
 }
+
+// IsOwnUnit reports whether q is a Unit that commits its own transaction.
+func IsOwnUnit(q Querier) bool {
+	u, ok := q.(*Unit)
+	return ok && u.savepoint == ""
+}
