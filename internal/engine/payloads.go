@@ -58,6 +58,18 @@ func (p *packed) subqueue(of string) string {
 // batchable reports whether the payload is small enough to be offered for a batch.
 func (p *packed) batchable() bool { return p.class == smallPayloads }
 
+// A batch has at most batchBytesPerJob times its provider's maximum, which is what plain jobs can reach. A provider may rely on
+// that instead of checking sizes.
+const batchBytesPerJob = 64 << 10
+
+// packedBytes returns the size of j's complete payload, or 0 for a plain job.
+func (j *Job) packedBytes() int {
+	if j.packed == nil {
+		return 0
+	}
+	return j.packed.manifest.Bytes
+}
+
 // payloadMemory accounts for loaded payloads and cached contents, by size class. It is guarded by claimedJobs.mu.
 type payloadMemory [LoadConnections]struct {
 	free      int
@@ -87,7 +99,16 @@ func newPayloadMemory(budget int) (m payloadMemory) {
 
 // admits lets the last job exceed the budget, so that smaller payloads cannot starve a larger one.
 func (m *payloadMemory) admits(j *Job) bool {
-	return m.hasSpare(j) || j.Priority == high && m[j.packed.class].free > 0
+	if m.hasSpare(j) {
+		return true
+	}
+	class := &m[j.packed.class]
+	if j.Priority == high {
+		return class.free > 0
+	}
+	// One batch can take all the rest and then hang, so other tenants and channels may use half of the reserve.
+	ownBatch := func(o *Job) bool { return o.batch != nil && o.Packed && o.Tenant == j.Tenant }
+	return class.free-j.packed.manifest.Bytes > class.forHigh/2 && !slices.ContainsFunc(j.channel.slots, ownBatch)
 }
 
 // hasSpare is like admits, but without the memory for HIGH jobs.

@@ -68,3 +68,33 @@ func TestCacheAndBatchesLeaveMemoryForALoginCode(t *testing.T) {
 	j, _ = cj.next(time.Now())
 	require.Same(t, code, j)
 }
+
+func TestAHangingBatchLeavesMemoryForOtherChannelsAndTenants(t *testing.T) {
+	t.Parallel()
+	cj := newTestJobs(50, 1000, ChannelConfig{Channel: "A", Batching: Batching{Max: 200}}, ChannelConfig{Channel: "B"})
+	cj.memory = newPayloadMemory(testBudget)
+	newsletter := func(j *Job) { j.packed.manifest.Bytes = 40 << 10 }
+	for range 200 {
+		cj.putPacked("a", newsletter)
+	}
+	j, _ := cj.next(time.Now())
+	require.NotNil(t, j.batch)
+	for _, change := range []func(*Job){func(j *Job) { j.Channel = "B" }, func(j *Job) { j.Tenant = "other" }} {
+		j, _ = cj.next(time.Now())
+		require.Nil(t, j, "the rest waits for the next batch")
+		other := cj.putPacked("b", newsletter, change)
+		j, _ = cj.next(time.Now())
+		require.Same(t, other, j)
+	}
+}
+
+func TestABatchOfPackedJobsIsNoLargerThanOneOfPlainJobs(t *testing.T) {
+	t.Parallel()
+	cj := newTestJobs(50, 1000, ChannelConfig{Channel: "A", Batching: Batching{Max: 10}})
+	cj.memory = newPayloadMemory(testBudget)
+	for range 10 {
+		cj.putPacked("a", func(j *Job) { j.packed.manifest.Bytes = 128 << 10 })
+	}
+	j, _ := cj.next(time.Now())
+	require.Len(t, j.batch.jobs, 5)
+}

@@ -337,11 +337,12 @@ func (cj *claimedJobs) fillBatch(j *Job, q *flowQueue, now time.Time) {
 	if p.perCall = 1; !accepts(j) || now.Before(*p.unbatchedUntil(j)) {
 		return
 	}
-	p.perCall = p.Batching.Max
+	p.perCall = max(p.Batching.Max*batchBytesPerJob/max(j.packedBytes(), batchBytesPerJob), 1)
 	size := min(p.Batching.Max, (cj.roomFor(ch)+cj.reservedRoom+ch.waiting-(cj.concurrency-cj.active)+1)/2)
-	c := &batchCall{jobs: []*Job{j}}
+	c, bytesLeft := &batchCall{jobs: []*Job{j}}, p.Batching.Max*batchBytesPerJob-j.packedBytes()
 	for _, o := range slices.Clone(q.first(2 * size)) {
-		if len(c.jobs) < size && !restricted(o) && cj.memory.hasSpare(o) && accepts(o) {
+		if len(c.jobs) < size && !restricted(o) && o.packedBytes() <= bytesLeft && cj.memory.hasSpare(o) && accepts(o) {
+			bytesLeft -= o.packedBytes()
 			ch.take(o)
 			cj.memory.take(o)
 			o.assign(p)
