@@ -153,7 +153,7 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 		return nil, err
 	}
 	if len(ns) > 1 {
-		c = c.withNotice(ctx)
+		c = c.withNotice(ctx, ns)
 	}
 	trace := c.traceContext(ctx)
 	return c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {

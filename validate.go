@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -284,8 +285,10 @@ type similarKey struct {
 
 // similarJobs are the jobs of a notice that differ only in their user. Built-in validators see one of them.
 type similarJobs struct {
-	left int   // to be validated
+	left int   // to be validated; negative for all
 	err  error // refuses them all
+	// needsStandIn is set until the template has been tried with an ordinary name. The first user's name may be unusual.
+	needsStandIn bool
 }
 
 // maxUnrendered ends the search for a job that can be rendered, because a stale translation fails for all of its readers.
@@ -299,10 +302,10 @@ func (s *similarJobs) verdict() (known bool, err error) {
 	return s.left == 0 || s.err != nil, s.err
 }
 
-// withNotice returns a client for one batch, if package users is scheduling a notice.
-func (c *Client) withNotice(ctx context.Context) *Client {
+// withNotice returns a client for one batch, if package users is scheduling a notice for several users.
+func (c *Client) withNotice(ctx context.Context, ns []Notification) *Client {
 	renders := core.NoticeOf(ctx)
-	if renders == nil {
+	if renders == nil || !slices.ContainsFunc(ns, func(n Notification) bool { return n.User != ns[0].User }) {
 		return c
 	}
 	with := *c
@@ -321,7 +324,7 @@ func (c *Client) similarTo(n *Notification, templated bool) *similarJobs {
 	}
 	key := similarKey{n.Channel, string(common), n.Digest != nil}
 	if c.notice.similar[key] == nil {
-		c.notice.similar[key] = &similarJobs{left: maxUnrendered}
+		c.notice.similar[key] = &similarJobs{left: maxUnrendered, needsStandIn: templated}
 	}
 	return c.notice.similar[key]
 }
@@ -341,8 +344,19 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 	} else if known, err := similar.verdict(); known {
 		return err
 	}
+	if similar.needsStandIn {
+		standIn := n
+		standIn.Payload = content.ReplaceUser(n.Payload, content.User{ID: n.User, Name: "Any Body", Lenient: true})
+		if similar.needsStandIn = false; c.validate(standIn) != nil {
+			similar.left = -1 // the template may still work for these users
+		} else if c.notice.renders(string(n.Channel), standIn.Payload) {
+			similar.left = 0
+			return nil
+		}
+	}
 	similar.err = c.validate(n)
-	if similar.left--; similar.err == nil && c.notice.renders(string(n.Channel), n.Payload) { // otherwise the validators saw no message
+	// The validators saw no message if the job cannot be rendered.
+	if similar.left--; similar.left > 0 && similar.err == nil && c.notice.renders(string(n.Channel), n.Payload) {
 		similar.left = 0
 	}
 	return similar.err

@@ -112,6 +112,16 @@ func CutUser(payload []byte) (common, user []byte) {
 	return payload, nil
 }
 
+// ReplaceUser returns a result of [WithTemplate] for another user.
+func ReplaceUser(payload []byte, u User) []byte {
+	common, old := CutUser(payload)
+	if old == nil {
+		return payload
+	}
+	user, _ := json.Marshal(u) // strings cannot fail
+	return bytes.Join([][]byte{common, []byte(`,"user":`), user, []byte("}}")}, nil)
+}
+
 // IsLenient reports whether [WithTemplate] returned payload for a lenient user.
 func IsLenient(payload []byte) bool { return bytes.HasSuffix(payload, []byte(`,"lenient":true}}}`)) }
 
