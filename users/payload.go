@@ -41,6 +41,7 @@ type payloads struct {
 	warnings []gap
 
 	shapes map[shapeKey]shape
+	parts  map[notifyq.Channel]sharedParts
 	// render reuses these, because it runs for each inbox item.
 	lastTemplate []byte
 	lastLocale   string
@@ -131,7 +132,13 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 
 func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) (first error) {
 	for _, a := range append(slices.Clip(audience), &addressee{User: User{ID: "anybody", Name: "Any Body"}}) {
-		rendered, err := p.render(&User{ID: a.ID, Name: a.Name}, channel, digest)
+		u := &User{ID: a.ID, Name: a.Name}
+		if first != nil && len(p.extra(channel)) > notifyq.MaxPayloadBytes { // search without parsing the attachments for each user
+			if _, err := p.renderWith(nil, u, channel, digest); err != nil && !isTooLong(err) {
+				continue
+			}
+		}
+		rendered, err := p.render(u, channel, digest)
 		if err == nil && channel == Inbox {
 			_, err = storedItem("Template", rendered)
 		}
@@ -181,15 +188,11 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 			err = p.refusal(u, channel, digest)
 		}
 	}
-	if err == nil && p.share != nil && digest == nil && len(s.extra)+len(s.template) > minSharedBytes && !content.HasReference(p.payload(s, u)) {
-		// As one string, the variables are shared even if each of them is short.
-		room := maxDataBytes + max(p.limit(channel)-notifyq.MaxPayloadBytes-len(s.extra), 0)
-		if text := quote(string(p.notice.Data)); s.template != nil && len(text) >= minSharedBytes && len(text) <= room {
-			s.template = p.template(u, "dataJSON", text)
-		}
-		left := maxShared
-		if s.template, err = p.shared(s.template, &left); err == nil {
-			s.extra, err = p.shared(s.extra, &left)
+	if err == nil && p.share != nil && digest == nil && len(s.extra)+len(s.template) > minSharedBytes {
+		var parts sharedParts
+		parts, err = p.sharedParts(channel, s)
+		if s.extra = parts.extra; s.template != nil {
+			s.template = p.template(u, parts.member, parts.variables)
 		}
 	}
 	if p.shapes == nil {
@@ -197,6 +200,38 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 	}
 	p.shapes[key] = s
 	return s, err
+}
+
+// sharedParts are the parts of a channel's shapes that every locale has, with references in place of long strings.
+type sharedParts struct {
+	extra, variables []byte
+	member           string // that holds the variables
+}
+
+func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedParts, err error) {
+	if parts, ok := p.parts[channel]; ok {
+		return parts, nil
+	}
+	parts = sharedParts{extra: s.extra, member: "data"}
+	if s.template != nil {
+		parts.variables = bytes.TrimSpace(p.notice.Data)
+	}
+	if !content.HasReference(p.payload(s, &User{})) {
+		// As one string, the variables are shared even if each of them is short. Its escapes count towards the payload's limit.
+		room := maxDataBytes + p.limit(channel) - notifyq.MaxPayloadBytes - len(s.extra)
+		if text := quote(string(parts.variables)); len(text) >= minSharedBytes && len(text) <= room {
+			parts.member, parts.variables = "dataJSON", text
+		}
+		left := maxShared
+		if parts.variables, err = p.shared(parts.variables, &left); err == nil {
+			parts.extra, err = p.shared(s.extra, &left)
+		}
+	}
+	if p.parts == nil {
+		p.parts = map[notifyq.Channel]sharedParts{}
+	}
+	p.parts[channel] = parts
+	return parts, err
 }
 
 // refusal returns why a user's job refuses the notice. After check, that is only a sensitive message that is too long.
@@ -229,10 +264,17 @@ func (p *payloads) template(u *User, member string, variables []byte) []byte {
 }
 
 func (p *payloads) render(u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
+	return p.renderWith(p.extra(channel), u, channel, digest)
+}
+
+func (p *payloads) renderWith(extra []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
+	if len(extra) == 0 {
+		extra = []byte(`{}`)
+	}
 	if p.lastTemplate == nil || p.lastLocale != u.Locale {
 		p.lastTemplate, p.lastLocale = p.template(u, "data", p.notice.Data), u.Locale
 	}
-	s := shape{extra: []byte(cmp.Or(string(p.extra(channel)), "{}")), template: p.lastTemplate}
+	s := shape{extra: extra, template: p.lastTemplate}
 	rendered, err := p.set.Render(notifyq.Notification{
 		Channel: channel, Payload: p.payload(s, u), TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
 	})

@@ -4,12 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -60,7 +62,7 @@ func TestANoticeIsRenderedAndStoredOnce(t *testing.T) {
 	}
 	attach(strings.Repeat("A", 1<<20))
 	require.Len(t, a.notify(n).Jobs, 300)
-	require.LessOrEqual(t, *renderings, 3, "one, unless the cache's minute ends")
+	require.LessOrEqual(t, *renderings, 3, "for the first user and a stand-in, and again if the cache's minute ends")
 	require.Equal(t, 2, a.count("contents"))
 	require.Zero(t, a.count("notifications where length(payload::text) > 1000"))
 
@@ -147,4 +149,55 @@ func TestAMailThatFailsForOneNameWaitsVisibly(t *testing.T) {
 
 	a.withFiles(map[string]string{"email": `{{define "subject"}}s{{end}}{{define "text"}}{{.User.Name}}{{end}}`})
 	require.Equal(t, []string{"u0@example.com X", "u9@example.com X"}, a.run(patience))
+}
+
+func TestTheOrderOfUsersDoesNotDecideWhetherANoticeIsValid(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	n := a.newsletter(12)
+	for _, id := range slices.Sorted(slices.Values(n.To))[:11] {
+		u := person(id, id+"@example.com")
+		u.Name = ""
+		a.put(u)
+	}
+	slices.Sort(n.To)
+	for _, mail := range []string{
+		`{{define "subject"}}{{if not .User.Name}}Hello{{end}}{{end}}{{define "text"}}text{{end}}`,
+		`{{define "text"}}{{slice .User.Name 0 1}}{{end}}`,
+	} {
+		a.withFiles(map[string]string{"email": mail})
+		n.Key += "x"
+		_, err := a.Notify(t.Context(), n)
+		assert.ErrorContains(t, err, "subject", "no mail to a user with a name is valid")
+	}
+
+	a.countRenderings(func(cfg *notifyq.ClientConfig) { // as the server does if tenants have their own providers
+		core.RecordOf(cfg).AcceptsRecipient = func(_, _, _ string) bool { return true }
+		cfg.Payloads, cfg.Validate = nil, func(n notifyq.Notification) error { return smtp.Check(n.Payload) }
+	})
+	n.Key = "the first subject is empty"
+	require.Len(t, a.notify(n).Jobs, 12)
+}
+
+func TestSharingDoesNotMakeANoticeTooLarge(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	n := a.newsletter(12)
+	n.Data = []byte(`{"text":"a","tags":[` + strings.Repeat(`"a",`, 9000) + `"a"]}`) // 36 KB, or 54 KB as a string
+	n.Extra = map[notifyq.Channel]json.RawMessage{email: []byte(`{"html":"` + strings.Repeat("a", a.queue.PayloadLimit(email)-45000) + `"}`)}
+	require.Len(t, a.notify(n).Jobs, 12)
+}
+
+func TestAnAttachmentIsNotCopiedForEachUser(t *testing.T) { //nolint:paralleltest // it counts allocations
+	a := newApp(t, users.Via{Channel: email})
+	const readers, size = 200, 1 << 20
+	n := a.newsletter(readers)
+	n.Extra = map[notifyq.Channel]json.RawMessage{email: []byte(`{"attachments":[{"filename":"a.pdf","content":"` + strings.Repeat("A", size) + `"}]}`)}
+	n.Data = []byte(`{}`)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := a.Notify(t.Context(), n)
+	runtime.ReadMemStats(&after)
+	require.ErrorContains(t, err, ".Data.text is missing")
+	require.Less(t, int(after.TotalAlloc-before.TotalAlloc)/size, readers/4)
 }

@@ -1,0 +1,26 @@
+package users
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+)
+
+func TestLocalesShareOneCopyOfExtra(t *testing.T) {
+	t.Parallel()
+	p := payloads{
+		notice: &Notice{Extra: map[notifyq.Channel]json.RawMessage{"EMAIL": []byte(`{"list":[` + strings.Repeat(`"a",`, 1000) + `"a"]}`)}},
+		limit:  func(notifyq.Channel) int { return notifyq.MaxPayloadBytes },
+		share:  func(string) (string, error) { return "id", nil },
+	}
+	extra := func(locale string) *byte {
+		s, err := p.shape(&User{Locale: locale}, "EMAIL", nil)
+		require.NoError(t, err)
+		return &s.extra[0]
+	}
+	require.Same(t, extra("de"), extra("fr"))
+}
