@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
@@ -107,7 +108,7 @@ func (f *fanOut) schedule(ctx context.Context) error {
 	for _, a := range f.fresh {
 		waiting = append(waiting, a.jobs...)
 	}
-	if len(f.fresh) >= minSharers && !f.n.Sensitive {
+	if (len(f.fresh) >= minSharers || testmode.Shares(ctx)) && !f.n.Sensitive {
 		ids := map[string]string{} // each locale and channel has the same texts
 		f.payloads.share = func(text string) (_ string, err error) {
 			if ids[text] == "" {

@@ -3,6 +3,7 @@
 package testmode
 
 import (
+	"context"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/engine"
@@ -56,3 +57,13 @@ func Get(cfg Config) Options {
 	}
 	return Options{}
 }
+
+type sharingKey struct{}
+
+// WithSharing makes a notice store its variables as shared content, however small its audience is.
+func WithSharing(ctx context.Context) context.Context {
+	return context.WithValue(ctx, sharingKey{}, true)
+}
+
+// Shares reports whether ctx comes from [WithSharing].
+func Shares(ctx context.Context) bool { return ctx.Value(sharingKey{}) != nil }

@@ -98,6 +98,9 @@ func templatesAreRendered(l *ledger, fail failFunc) {
 		if want := sharedContent(c.job.requests[0].step); c.job.primary == nil && c.messages[0].Shared != want {
 			fail("%v has the shared content %q instead of %q", c, c.messages[0].Shared, want)
 		}
+		if m := c.messages[0]; c.hasSharedVariables() && m.HTML != m.Key {
+			fail("%v has the HTML %q", c, m.HTML)
+		}
 		if broken := size.Check(size.Format(strings.ToLower(string(c.Channel))), c.Payload); len(broken) > 0 {
 			fail("%v: %s %s", c, broken[0].Field, broken[0].Rule)
 		}

@@ -27,3 +27,13 @@ func (r *runner) withSharedContent(ctx context.Context, s step, payload []byte) 
 }
 
 func (c *call) hasSharedContent() bool { return c.messages[0].Shared != "" }
+
+// sharesVariables reports whether a request's variables are long enough to be shared. It too depends only on the key.
+func sharesVariables(s step) bool {
+	key := s.text("key")
+	return s.verb == "notify" && key[len(key)-1]%3 != 0
+}
+
+func (c *call) hasSharedVariables() bool {
+	return sharesVariables(c.job.requests[0].step) && c.messages[0].HTML != "" && !c.Sensitive && !c.job.has("digest")
+}

@@ -54,6 +54,7 @@ var situations = map[string]func(*job) bool{
 	"a notice is retracted":              func(j *job) bool { return j.Reason == notifyq.ReasonRetracted },
 	"a message is shortened":             func(j *job) bool { return j.called((*call).shortened) },
 	"a job has shared content":           func(j *job) bool { return j.called((*call).hasSharedContent) },
+	"a mail has shared variables":        func(j *job) bool { return j.called((*call).hasSharedVariables) },
 	"a template has no user":             func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
 
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,

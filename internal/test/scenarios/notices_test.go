@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -25,13 +26,13 @@ import (
 const subject, padding = "News", "~"
 
 // newTemplates returns the template "notice", which lists the key and user of each item, as in "r1.una r2.una". A long SMS
-// or push starts with padding that must be shortened.
+// or push starts with padding that must be shortened. The HTML has the keys from a loop that users share, which Funcs would prevent.
 func newTemplates() (*templates.Set, error) {
 	const text = `{{range .Items}}{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{end}}`
-	const padded = `{{if .Data.long}}{{padding}} {{end}}` + text
-	funcs := map[string]any{"padding": func() string { return strings.Repeat(padding, 5000) }}
-	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), Funcs: funcs, FS: fstest.MapFS{
-		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}` + subject + `{{end}}` + text)},
+	const html = `{{define "html"}}{{range .Items}}{{range .Data.articles}}{{.key}}{{end}}{{with .User.ID}}.{{.}}{{end}} {{end}}{{end}}`
+	padded := `{{if .Data.long}}{{$p := "` + strings.Repeat(padding, 5000) + `"}}{{$p}} {{end}}` + text
+	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{
+		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}` + subject + `{{end}}{{define "text"}}` + text + `{{end}}` + html)},
 		"notice/sms.tmpl":   {Data: []byte(padded)},
 		"notice/push.tmpl":  {Data: []byte(padded)},
 		"notice/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.key}}{{end}}`)},
@@ -40,10 +41,12 @@ func newTemplates() (*templates.Set, error) {
 
 // variables makes every other request too long. A sensitive one would be refused.
 func variables(s step) json.RawMessage {
-	if key := s.text("key"); key[len(key)-1]%2 == 1 && !s.has("sensitive") {
-		return fmt.Appendf(nil, `{"key":%q,"long":true}`, key)
+	key, filler := s.text("key"), ""
+	if sharesVariables(s) {
+		filler = strings.Repeat("x", 1100)
 	}
-	return fmt.Appendf(nil, `{"key":%q}`, s.text("key"))
+	long := key[len(key)-1]%2 == 1 && !s.has("sensitive")
+	return fmt.Appendf(nil, `{"key":%q,"long":%t,"articles":[{"key":%[1]q,"filler":%[3]q}]}`, key, long, filler)
 }
 
 // templated returns a payload that renders to m, which carries the request s.
@@ -89,7 +92,7 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 		return err
 	}
 	n := r.notice(s, category)
-	result, err := r.callNotify(ctx, s, n)
+	result, err := r.callNotify(testmode.WithSharing(ctx), s, n)
 	if err != nil {
 		return ignore(err, notifyq.ErrBacklogFull)
 	}

@@ -61,6 +61,7 @@ func (maybeOptOut) MayBeOptOut() bool { return true }
 type message struct {
 	Key          string          `json:"text,omitempty"`
 	Template     json.RawMessage `json:"$notifyqTemplate,omitempty"`
+	HTML         string          `json:"html,omitempty"`
 	Answers      string          `json:"answers,omitempty"`
 	Prepare      string          `json:"prepare,omitempty"`
 	Shared       string          `json:"shared,omitempty"`
