@@ -91,8 +91,9 @@ func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args [
 // Citus plans a statement with CTEs on every call, and copies their results between servers. It only forwards an
 // INSERT … VALUES, so these statements together cost the coordinator a fraction of insertOneTemplate.
 var (
-	beforeValuesSQL = register(`select statement_timestamp(), coalesce($1::text, @group_subqueue($2::text, $3::text)), ` + transactionSQL)
-	isLimitedSQL    = register(`select true from @tenant_limits where tenant in ('', $1::text) and (backlog > 0 or horizon_us > 0)`)
+	beforeValuesSQL = register(`
+select statement_timestamp(), coalesce($1::text, @group_subqueue($2::text, $3::text)), starts_with(current_setting('datestyle'), 'ISO'), ` + transactionSQL)
+	isLimitedSQL = register(`select true from @tenant_limits where tenant in ('', $1::text) and (backlog > 0 or horizon_us > 0)`)
 
 	jobValuesSQL      = register(jobValuesTemplate, newJobColumns.parts(4)...)
 	gatedJobValuesSQL = register(jobValuesTemplate, gatedJobColumns.parts(4)...)
@@ -115,10 +116,14 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	}
 	var in Inserted
 	var subqueue string
+	var iso bool
 	err := query(ctx, q, s.sql(beforeValuesSQL), []any{s.largeGroups.subqueue(j), j.Tenant, j.Group}, func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{&in.CreatedAt, &subqueue, &in.Transaction}, func() error { return nil })
+		_, err := pgx.ForEachRow(rows, []any{&in.CreatedAt, &subqueue, &iso, &in.Transaction}, func() error { return nil })
 		return err
 	})
+	if err == nil && !iso { // Citus sends parameters as text, and the node would misread our times
+		return s.insertBatch(ctx, q, []NewJob{*j}, []int{index})
+	}
 	limits := SchedulingLimits{Now: in.CreatedAt, Horizon: 8760 * time.Hour} // as in faultOf
 	if j.LimitsChecked {
 		limits.Horizon = math.MaxInt64
@@ -146,8 +151,8 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	if !inserted {
 		return out, err
 	}
-	_, err = q.Exec(ctx, s.sql(queueValuesSQL),
-		uniformJobColumns.scalarArgs(j, pgUUID(in.ID), in.NextAttemptAt, in.CreatedAt, optionalTime(j.ExpiresAt), j.Hooks().Mark(subqueue))...)
+	_, err = collect(ctx, q, s.sql(queueValuesSQL),
+		uniformJobColumns.scalarArgs(j, pgUUID(in.ID), in.NextAttemptAt, in.CreatedAt, optionalTime(j.ExpiresAt), j.Hooks().Mark(subqueue)), pgx.RowTo[int])
 	s.largeGroups.note(j, subqueue)
 	out[index] = in
 	return out, err

@@ -184,6 +184,10 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 	if len(jobs) == 1 && s.citusTexts.Load() != nil {
 		return s.insertValues(ctx, q, &jobs[0], resultIndexes[0])
 	}
+	return s.insertBatch(ctx, q, jobs, resultIndexes)
+}
+
+func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	var out []Inserted
 	sql, run := s.sql(insertSQL), query
 	if AnyGated(jobs) { // it counts the jobs of groups
