@@ -230,8 +230,16 @@ func (b *batchTracer) TraceBatchStart(ctx context.Context, _ *pgx.Conn, data pgx
 	return ctx
 }
 
+// statementTracer also calls do for a statement outside a batch.
+type statementTracer struct{ batchTracer }
+
+func (s *statementTracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+	s.do(ctx, data.SQL)
+	return ctx
+}
+
 func panickingTracer(cfg *pgxpool.Config) {
-	cfg.ConnConfig.Tracer = &batchTracer{do: func(context.Context, string) { panic("canary") }}
+	cfg.ConnConfig.Tracer = &statementTracer{batchTracer{do: func(context.Context, string) { panic("canary") }}}
 }
 
 func TestPanickingTracerFailsOnlyTheCall(t *testing.T) {
