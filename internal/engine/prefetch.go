@@ -32,6 +32,8 @@ const (
 	prefetchWindows = 2
 	// shrinkAfter delays shrinking, so that the batch is stable when deliveries finish in bursts.
 	shrinkAfter = time.Second
+	// fixedPrefetch is how many waiting jobs a fixed batch allows a channel, whatever its throughput.
+	fixedPrefetch = 1000
 )
 
 // prefetchSize is how many jobs a channel may hold on top of the minimum batch.
@@ -53,18 +55,34 @@ func (p *prefetchSize) adjust(jobs int, now time.Time) {
 // one would use a fast one's room to hoard jobs that other workers could run. The caller holds the lock.
 func (cj *claimedJobs) fitBatch(now time.Time) {
 	if cj.bounds.max <= cj.bounds.min {
+		cj.fitShares(now)
 		return
 	}
 	cj.batch = cj.bounds.min
 	for _, ch := range cj.channels {
 		// Calls that hang keep their jobs while throughput falls, and must leave a place for each free slot.
 		floor := ch.batchedJobs() + cj.concurrency - cj.bounds.min
-		ch.prefetch.adjust(max(prefetchWindows*(ch.deliveries.perWindow(now)+ch.stops.perWindow(now)), floor), now)
+		ch.prefetch.adjust(max(ch.recentWork(now), floor), now)
 		cj.batch = min(cj.batch+ch.prefetch.jobs, cj.bounds.max)
 	}
 	for _, ch := range cj.channels {
 		ch.share.maxClaimed = min(cj.bounds.min+ch.prefetch.jobs, cj.batch)
 	}
+}
+
+// fitShares limits each channel's use of a large fixed batch. When the database is the bottleneck, the duration of calls
+// overestimates throughput, and releasing the excess would slow the database further.
+func (cj *claimedJobs) fitShares(now time.Time) {
+	for _, ch := range cj.channels {
+		ch.prefetch.adjust(ch.recentWork(now), now)
+		inCalls := ch.batchedJobs() + (cj.concurrency+2)*ch.perCall() // fillBatch needs spare room
+		ch.share.maxClaimed = min(fixedPrefetch+inCalls+ch.prefetch.jobs, cj.batch)
+	}
+}
+
+// recentWork returns how many jobs ch has lately delivered or stopped in prefetchWindows.
+func (ch *channelState) recentWork(now time.Time) int {
+	return prefetchWindows * (ch.deliveries.perWindow(now) + ch.stops.perWindow(now))
 }
 
 // share holds a channel's minimum and maximum share of the worker. The minimum is reserved, so a provider that hangs

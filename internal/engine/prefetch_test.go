@@ -51,6 +51,19 @@ func TestConfiguredBatchSizeIsFixed(t *testing.T) {
 	require.Equal(t, 100, cj.batch)
 }
 
+func TestLargeConfiguredBatchIsFilledOnlyAtHighThroughput(t *testing.T) {
+	t.Parallel()
+	for delivered, want := range map[int]int{0: 1012, 200: 1412, 5000: 8000} {
+		cj := newTestJobs(10, 8000, ChannelConfig{Channel: "A", Concurrency: 10})
+		now := time.Now()
+		for range delivered {
+			cj.channels[0].deliveries.add(now)
+		}
+		cj.plan(now, true)
+		require.Equal(t, want, cj.channels[0].share.maxClaimed, "after %d deliveries", delivered)
+	}
+}
+
 // No channel takes the whole batch or all slots, however many there are.
 func TestChannelLeavesRoomForTheOthers(t *testing.T) {
 	t.Parallel()
