@@ -74,6 +74,14 @@ func (ch *channelState) resolvingFrom(priority int) (n int) {
 	return n
 }
 
+// atSlowHook returns how many jobs will need room in the batch when the hook returns.
+func (ch *channelState) atSlowHook() (n int) {
+	for p := low; p <= high; p++ {
+		n += ch.levels[p].hooks.unreserved
+	}
+	return n
+}
+
 // noteFailure pauses claims if a hook has just stopped j. The caller holds the lock.
 func (ch *channelState) noteFailure(j *Job, now time.Time) {
 	if j.verdict.Reason != store.WaitsForResolve && j.verdict.Reason != store.WaitsForTemplate {

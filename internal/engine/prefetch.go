@@ -74,8 +74,8 @@ func (cj *claimedJobs) fitBatch(now time.Time) {
 // overestimates throughput, and releasing the excess would slow the database further.
 func (cj *claimedJobs) fitShares(now time.Time) {
 	for _, ch := range cj.channels {
-		ch.prefetch.adjust(ch.recentWork(now), now)
-		inCalls := ch.batchedJobs() + (cj.concurrency+2)*ch.perCall() // fillBatch needs spare room
+		ch.prefetch.adjust(ch.recentWork(now)+ch.atSlowHook(), now)
+		inCalls := ch.batchedJobs() + (cj.concurrency+2)*ch.maxPerCall() // fillBatch needs spare room
 		ch.share.maxClaimed = min(fixedPrefetch+inCalls+ch.prefetch.jobs, cj.batch)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 func TestBatchFollowsThroughput(t *testing.T) {
@@ -62,6 +64,17 @@ func TestLargeConfiguredBatchIsFilledOnlyAtHighThroughput(t *testing.T) {
 		cj.plan(now, true)
 		require.Equal(t, want, cj.channels[0].share.maxClaimed, "after %d deliveries", delivered)
 	}
+}
+
+func TestLargeConfiguredBatchAllowsConcurrentCallsOfASlowHook(t *testing.T) {
+	t.Parallel()
+	cj := newTestJobs(100, 8000, ChannelConfig{Channel: "A", Concurrency: 100})
+	ch, now := cj.channels[0], time.Now()
+	ch.hooks = store.HookResolve
+	ch.levels[low].hooks = hookState{calls: 1, unreserved: maxTargets, slow: true}
+	cj.fitBatch(now)
+	withUsers := &flow{DueFlow: store.DueFlow{Flow: store.Flow{Subqueue: store.HookResolve.Mark("")}}}
+	require.True(t, cj.allowance(ch, low, now).allowsHooks(withUsers))
 }
 
 // No channel takes the whole batch or all slots, however many there are.

@@ -44,6 +44,7 @@ type simConfig struct {
 	lowShare             float64
 	route                *Route // of the first channel
 	batching             Batching
+	batchSize            int // 0: adaptive
 }
 
 // simProvider returns the result and duration of a call.
@@ -115,10 +116,14 @@ func newSimFleet(t *testing.T, seed uint64, cfg simConfig, provider simProvider)
 		channels[0].RatePerSecond /= float64(cfg.workers)
 	}
 	channels[0].Route, channels[0].Batching = cfg.route, cfg.batching
+	batch := bounds{min: cfg.batchSize}
+	if cfg.batchSize == 0 {
+		batch = bounds{min: max(100, cfg.concurrency) + cfg.batching.Max*(cfg.concurrency+2), max: 10_000}
+	}
 	for i := range cfg.workers {
 		w := &simWorker{freedAt: make(map[string]time.Time), Engine: New(Config{
 			Logger: s.logger(), ID: strconv.Itoa(i), Channels: channels, Concurrency: cfg.concurrency,
-			BatchSize: max(100, cfg.concurrency) + cfg.batching.Max*(cfg.concurrency+2), MaxBatchSize: 10_000,
+			BatchSize: batch.min, MaxBatchSize: batch.max,
 			LowShare: cfg.lowShare, HighSlot: true, PollInterval: time.Second, Lease: 5 * time.Minute,
 			Decide: DefaultRetryPolicy, CircuitChanged: func() {}, Random: s.random.Float64, Cooldown: breaker.DefaultCooldown,
 		})}

@@ -261,6 +261,51 @@ func TestJobsInSubqueuesAreBatched(t *testing.T) {
 	}
 }
 
+// Two tenants send a LOW campaign, next to login codes and a second channel whose provider hangs.
+func TestLargeFixedBatchServesMixedTraffic(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		concurrency, perCall, campaign int
+		call, within                   time.Duration
+	}{
+		"single calls": {100, 1, 5000, 10 * time.Millisecond, 1500 * time.Millisecond},
+		"batches":      {20, 400, 10_000, 900 * time.Millisecond, 6 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				cfg := simConfig{
+					workers: 1, concurrency: c.concurrency, channels: []string{"EMAIL", "SMS"}, batchSize: 10_000,
+					batching: Batching{Max: c.perCall, Accepts: func(*Job) bool { return true }},
+				}
+				s := newSimFleet(t, 1, cfg, func(_ int, j *simJob) (Result, time.Duration) {
+					switch {
+					case j.Channel == "SMS":
+						return simHang, simTimeout
+					case j.Sensitive:
+						return simSent, 10 * time.Millisecond
+					}
+					return simSent, c.call
+				})
+				campaign := s.mails(100*time.Millisecond, c.campaign, 5)
+				for i, j := range campaign {
+					j.Priority, j.Tenant = low, strconv.Itoa(i%2)
+				}
+				for _, j := range s.mails(100*time.Millisecond, c.concurrency/2, 5) {
+					j.Priority, j.Channel = low, "SMS"
+				}
+				codes := s.trickle(0, 2*time.Second, 130*time.Millisecond, high)
+				for _, j := range codes {
+					j.Sensitive = true
+				}
+				s.run(7 * time.Second)
+				assert.Zero(t, late(codes, 300*time.Millisecond), "codes")
+				assert.Zero(t, late(campaign, c.within), "campaign")
+			})
+		})
+	}
+}
+
 // slowCheck passes every job, but so late that the verdict is already too old.
 type slowCheck struct{ calls int }
 

@@ -305,6 +305,16 @@ func (ch *channelState) perCall() (n int) {
 	return n
 }
 
+// maxPerCall returns the largest number of jobs that a call of ch can carry. Unlike perCall, it does not fall after a job
+// that is sent alone.
+func (ch *channelState) maxPerCall() int {
+	n := 1
+	for _, p := range ch.providers {
+		n = max(n, p.Batching.Max)
+	}
+	return n
+}
+
 // batchedJobs returns how many of ch's running jobs share another job's slot.
 func (ch *channelState) batchedJobs() (n int) {
 	for _, j := range ch.slots {
