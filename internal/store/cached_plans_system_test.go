@@ -68,10 +68,10 @@ func TestSystemPlansCachedOnAnEmptyTableDoNotScanIt(t *testing.T) {
 	p.exec(t, fillTables()["notifications"], 1, rows)
 	round()
 
-	var committed string
-	require.NoError(t, session.QueryRow(t.Context(), `select custom_plans::text from pg_prepared_statements where statement = $1`,
-		p.store.sql(insertGatedCommittedSQL)).Scan(&committed))
-	require.Equal(t, "0", committed, "our own transactions pin the plan too")
+	var unpinned int // Citus is pinned to custom plans
+	require.NoError(t, session.QueryRow(t.Context(), `select case when `+isCitusSQL+` then generic_plans else custom_plans end
+		from pg_prepared_statements where statement = $1`, p.store.sql(insertGatedCommittedSQL)).Scan(&unpinned))
+	require.Zero(t, unpinned, "our own transactions pin the plan too")
 }
 
 // PostgreSQL plans every execution if the generic plan looks more expensive. For Schedule, that adds half to the latency.

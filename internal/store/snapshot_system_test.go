@@ -20,7 +20,7 @@ func underSnapshot(t *testing.T) *testStore {
 	}
 	db := dbtest.New(t)
 	b := &testStore{db, t, New(db.Schema, Guards{Cancel: []int16{0}, Redrive: []int16{3, 4}})}
-	require.NoError(t, b.store.Detect(t.Context(), b.Pool))
+	b.store.detected.Store(true) // the statements are PostgreSQL's, even if the server looks like Citus
 	conn := must(pgx.Connect(t.Context(), b.URL))
 	t.Cleanup(func() { _ = conn.PgConn().Conn().Close() })
 	must(conn.Exec(t.Context(), `begin isolation level repeatable read; select 1`))
