@@ -18,7 +18,12 @@ import (
 const (
 	grantsToSchedule = `
 		grant select, insert on @notifications, @notification_queue to {role};
-		grant select on @tenant_limits to {role};`
+		grant select on @tenant_limits to {role};
+		do $$ begin
+			if current_setting('citus.version', true) is not null then -- inserts read this table to find their node
+				grant select on @schema_version to {role};
+			end if;
+		end $$;`
 	grantsToAddFallbacks = `
 		grant update on @notifications, @notification_queue to {role};`
 	grantsToReplace = `
