@@ -91,8 +91,10 @@ func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args [
 // Citus plans a statement with CTEs on every call, and copies their results between servers. It only forwards an
 // INSERT … VALUES, so these statements together cost the coordinator a fraction of insertOneTemplate.
 var (
-	beforeValuesSQL = register(`
-select statement_timestamp(), coalesce($1::text, @group_subqueue($2::text, $3::text)), starts_with(current_setting('datestyle'), 'ISO'), ` + transactionSQL)
+	beforeValuesSQL = register(beforeValuesTemplate, "{subqueue}", "$1::text")
+	// This is separate, so that a role that uses no groups needs no privilege on the function.
+	beforeGroupValuesSQL = register(beforeValuesTemplate, "{subqueue}", "@group_subqueue($1::text, $2::text)")
+
 	isLimitedSQL = register(`select true from @tenant_limits where tenant in ('', $1::text) and (backlog > 0 or horizon_us > 0)`)
 
 	jobValuesSQL      = register(jobValuesTemplate, newJobColumns.parts(4)...)
@@ -101,6 +103,9 @@ select statement_timestamp(), coalesce($1::text, @group_subqueue($2::text, $3::t
 insert into @notification_queue (id, next_attempt_at, updated_at, expires_at, subqueue, {columns})
 values ($1::uuid, $2::timestamptz, $3::timestamptz, $4::timestamptz, $5::text, {parameters})`, uniformJobColumns.parts(6)...)
 )
+
+const beforeValuesTemplate = `
+select statement_timestamp(), {subqueue}, starts_with(current_setting('datestyle'), 'ISO'), ` + transactionSQL
 
 const jobValuesTemplate = `
 insert into @notifications (id, scheduled_at, created_at, legacy, {columns}) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, {parameters})
@@ -117,7 +122,11 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	var in Inserted
 	var subqueue string
 	var iso bool
-	err := query(ctx, q, s.sql(beforeValuesSQL), []any{s.largeGroups.subqueue(j), j.Tenant, j.Group}, func(rows pgx.Rows) error {
+	before, args := beforeGroupValuesSQL, []any{j.Tenant, j.Group}
+	if known := s.largeGroups.subqueue(j); known.Valid {
+		before, args = beforeValuesSQL, []any{known}
+	}
+	err := query(ctx, q, s.sql(before), args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, []any{&in.CreatedAt, &subqueue, &iso, &in.Transaction}, func() error { return nil })
 		return err
 	})

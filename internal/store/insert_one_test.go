@@ -53,6 +53,18 @@ func TestInsertValuesStoresTheSameRowsAsABatch(t *testing.T) {
 	}
 }
 
+func TestInsertValuesWithoutAGroupNeedsNoFunction(t *testing.T) {
+	t.Parallel()
+	b, ctx := newTestStore(t), t.Context()
+	tx := must(b.Pool.Begin(ctx))
+	defer tx.Rollback(ctx)
+	must(tx.Exec(ctx, b.store.expand(`drop function @group_subqueue`)))
+	job := aJob()
+	inserted, err := b.store.insertValues(ctx, tx, &job, 0)
+	require.NoError(t, err)
+	require.NotZero(t, inserted[0].ID)
+}
+
 func TestEndedTransactionsTellsACommitFromARollback(t *testing.T) {
 	t.Parallel()
 	b, ctx := newTestStore(t), t.Context()
