@@ -23,7 +23,9 @@ const (
 )
 
 // Message renders m with CRLF line endings and without a Bcc header. id is the Message-ID without angle brackets.
-func Message(id string, m email.Message) []byte { return Append(nil, id, m) }
+func Message(id string, m email.Message) []byte {
+	return Append(make([]byte, 0, estimateSize(m)), id, m) // slices.Grow allocates twice under the race detector
+}
 
 // Append is like [Message], but appends to buf.
 func Append(buf []byte, id string, m email.Message) []byte {
