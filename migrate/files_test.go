@@ -65,6 +65,15 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"043_caps.sql":               "ed52fa65441b522021aa435e2bcfcea15989310bcb1bc1f3d6335f9e63af0fa7",
 		"044_job_users.sql":          "b52af950b004e265a3fbe765c7949da944d0457c84617daf688d7e99ac94473d",
 		"045_users.sql":              "d834a5a511ad21b84cfd525d70eb8187096541b0769810fd266b9ba0eb13b64a",
+		"046_devices.sql":            "2110039d6cb9c2f98713df86cad5ddcf743d1e93a7e49e5db7e4657f2048ace0",
+		"047_opt_outs.sql":           "3e6a1339c43115203b5dd0a7ac9ebe18ff3dd69f70526c80a1f5d267c78d46c6",
+		"048_inbox.sql":              "ee37e8895eb2fc8ec7880b78450ffb20eb0a552faea7406e9a54b0da22d77f65",
+		"049_declarations.sql":       "a4fe36eca5c6ffbb8afc7c3420c690f6180778c7511738ac2096e7f8d6f009b2",
+		"050_user_items.sql":         "e12eea56455da037b70b9649505c654743be746e62bb86425925aa4d6c19e8b7",
+		"051_profiles.sql":           "3493079eaf5f5fb70e695b5ae46d9f9926bcc2f8f2fa8eb2d19834e1fd6bab7b",
+		"052_renderings.sql":         "c700aa5b3da47af9938c2913bab2ccf0ea9537f5dcb3b0a8eae0e322a046e084",
+		"053_policy_expiry.sql":      "2debbd34a68c6ab4541fa10691c51030b6c4e1d06f3c6a2cd237fb7a60295deb",
+		"054_budgets.sql":            "c12f1aab314292cab9a9b93084e31763519ddc7f8c87ea0708dbe21c3f1b790d",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")
