@@ -66,9 +66,37 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 		body.Attachments = append(body.Attachments, attachment{a.Name, files.Add(a.Content), a.Type, a.ContentID})
 	}
 	if t := m.Template; t != nil { // Resend rejects text and HTML together with a template
-		body.Template, body.Text, body.HTML = &template{t.ID, t.Variables}, "", ""
+		body.Template, body.Text, body.HTML = &template{t.ID, scalarVariables(m)}, "", ""
 	}
 	return body
+}
+
+// scalarVariables returns the template's variables as strings and numbers, the only types that Resend's schema allows.
+// Variables that need no change keep their bytes, so that a retry across an upgrade has the same body.
+func scalarVariables(m *email.Message) json.RawMessage {
+	var variables map[string]json.RawMessage
+	_ = json.Unmarshal(m.Template.Variables, &variables) // the payload's parser has checked it
+	changed := false
+	for name, value := range variables {
+		switch value[0] {
+		case 'n': // the template's fallback value applies
+			delete(variables, name)
+		case '[', '{':
+			m.Warn("template.variables has a list or an object, which Resend does not support: it was sent as JSON text")
+			fallthrough
+		case 't', 'f':
+			text, _ := vendorapi.JSON(value)
+			variables[name], _ = vendorapi.JSON(string(text))
+		default:
+			continue
+		}
+		changed = true
+	}
+	if !changed {
+		return m.Template.Variables
+	}
+	encoded, _ := vendorapi.JSON(variables)
+	return encoded
 }
 
 func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {

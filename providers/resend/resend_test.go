@@ -166,6 +166,30 @@ func TestRequest(t *testing.T) {
 		"template":{"id":"welcome","variables":{"n":1}},"tags":[{"name":"notifyq","value":"0199c0de-0000-7000-8000-000000000000"}]}`, <-bodies)
 }
 
+func TestTemplateVariablesAreStringsOrNumbers(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		given, want string
+		warns       bool
+	}{
+		{`{"z":1.50,"a":"true"}`, `{"z":1.50,"a":"true"}`, false},
+		{`{"paid": true,"late":false,"note":null,"n":-1}`, `{"late":"false","n":-1,"paid":"true"}`, false},
+		{`{"items":[1, "<a>"],"user":{"id":7}}`, `{"items":"[1,\"<a>\"]","user":"{\"id\":7}"}`, true},
+	} {
+		var body []byte
+		p, err := New(Config{Key: "re_123", From: "a@shop.example", Transport: vendortest.Transport(func(_ http.ResponseWriter, r *http.Request) {
+			body, _ = io.ReadAll(r.Body)
+		})})
+		require.NoError(t, err)
+		receipt, err := p.Deliver(t.Context(), notifyq.Delivery{
+			Recipient: "ann@example.test", Payload: []byte(`{"template":{"id":"welcome","variables":` + c.given + `}}`),
+		})
+		require.NoError(t, err)
+		require.Contains(t, string(body), `"variables":`+c.want)
+		require.Equal(t, c.warns, receipt.Warning != "", c.given)
+	}
+}
+
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	good := Config{Key: "canary", From: "a@shop.example"}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -66,9 +67,9 @@ type attachment struct {
 }
 
 func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
-	body := requestBody{From: m.From, ReplyToList: m.ReplyTo, Headers: m.Headers}
-	if len(m.ReplyTo) == 1 {
-		body.ReplyTo, body.ReplyToList = &m.ReplyTo[0], nil
+	body := requestBody{From: m.From, ReplyToList: distinct(m.ReplyTo), Headers: m.Headers}
+	if len(body.ReplyToList) == 1 {
+		body.ReplyTo, body.ReplyToList = &body.ReplyToList[0], nil
 	}
 	var files emailapi.Files
 	for i, a := range m.Attachments {
@@ -95,6 +96,16 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 	}
 	req.Header.Set("Authorization", "Bearer "+c.Key)
 	return req, nil
+}
+
+// distinct keeps the first occurrence of each address, because SendGrid's schema forbids repeats in reply_to_list.
+func distinct(list []address) (kept []address) {
+	for _, a := range list {
+		if !slices.ContainsFunc(kept, func(earlier address) bool { return strings.EqualFold(earlier.Email, a.Email) }) {
+			kept = append(kept, a)
+		}
+	}
+	return kept
 }
 
 // contents returns the alternative bodies in the order that SendGrid requires.

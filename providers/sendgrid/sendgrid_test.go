@@ -133,6 +133,9 @@ func TestRequest(t *testing.T) {
 			{"content":"aGk=","type":"application/pdf","filename":"a.pdf","disposition":"attachment"}]}`,
 		`{"subject":"s","text":"for SMTP","template":{"id":"d-1","variables":{"n":1}}}`: `{` + from +
 			`"personalizations":[{` + person + `,"dynamic_template_data":{"n":1}}],"template_id":"d-1"}`,
+		`{"template":{"id":"d-1"},"replyTo":["a@shop.example","b@shop.example","A@shop.example"]}`: `{` + from +
+			`"personalizations":[{` + person + `,"dynamic_template_data":{}}],"template_id":"d-1",
+			"reply_to_list":[{"email":"a@shop.example"},{"email":"b@shop.example"}]}`,
 	} {
 		_, err := p.Deliver(t.Context(), notifyq.Delivery{
 			Key: uuid.MustParse("0199c0de-0000-7000-8000-000000000000"), Recipient: "ann@example.test", Payload: []byte(payload),
