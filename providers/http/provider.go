@@ -55,7 +55,7 @@ func New(cfg Config) (*Provider, error) {
 	}
 	cfg = cfg.withDefaults()
 	p := &Provider{keys: keys, name: cfg.String(), url: target, header: http.Header{}, senders: cfg.Senders, api: &vendorapi.API{
-		Name: name, Responses: responses, Read: read, Message: vendorapi.ErrorMessage, Refused: statusError,
+		Name: name, Responses: responses, Read: read, Message: vendorapi.ErrorMessage, Refused: statusError, AcceptsPages: true,
 		Transport: httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
 	}}
 	for name, values := range cfg.Header {

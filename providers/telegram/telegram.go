@@ -73,7 +73,7 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("telegram", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Message = description
-	cfg.Token = secret.Clean(cfg.Token)
+	cfg.Token = strings.TrimPrefix(secret.Clean(cfg.Token), "bot") // as in the API's URLs
 	if !tokenForm.MatchString(cfg.Token) {
 		return nil, api.Invalid("Token", "must be digits, a colon and the bot's secret")
 	}

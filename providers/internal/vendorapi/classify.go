@@ -50,8 +50,15 @@ func (a *API) Match(status int, id, code string, d notifyq.Delivery, now time.Ti
 func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
 	id, code := a.Read(r.Header, r.Body)
 	row := a.Match(r.Status, id, code, d, now)
-	if row.Outcome == Accepted {
+	switch isPage := id == "" && isWebPage(r.Body); {
+	case row.Outcome == Accepted && !isPage:
 		return notifyq.Receipt{ProviderID: id}, nil
+	case row.Outcome == Accepted && a.AcceptsPages:
+		return notifyq.Receipt{Warning: pageInstead}, nil
+	case row.Outcome == Accepted:
+		return notifyq.Receipt{}, a.wrongEndpoint(r, pageInstead)
+	case needsTLS(r):
+		return notifyq.Receipt{}, a.wrongEndpoint(r, "the server expects TLS; the URL must begin with https://")
 	}
 	if row.Outcome == Throttled && row.Scope == notifyq.ScopeRecipient && a.throttled.add(d.Recipient, now) {
 		row.Scope = ""
@@ -66,9 +73,9 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	if a.Message != nil {
 		refusal.Message = redact(a.Message(r.Body), d, secretsOf(r.request))
 	}
-	var err error = &refusal
-	if a.Refused != nil {
-		err = a.Refused(refusal)
+	err := a.refused(refusal)
+	if row.Status == WrongURL.Status || isFromWebServer(r) {
+		err = &endpointError{err}
 	}
 	err = notifyq.WithCode(scoped(err, row.Scope), cmp.Or(stored, strconv.Itoa(r.Status)))
 	if suppress != "" {
@@ -89,6 +96,13 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 		err = notifyq.RetryAfter(notifyq.AmbiguousResponse(err), 0)
 	}
 	return notifyq.Receipt{}, row.mark(err, wait)
+}
+
+func (a *API) refused(r Refusal) error {
+	if a.Refused != nil {
+		return a.Refused(r)
+	}
+	return &r
 }
 
 // datedError passes the vendor's time to the worker, which stores it with the suppression.

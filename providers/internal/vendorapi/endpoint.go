@@ -1,11 +1,16 @@
 package vendorapi
 
 import (
+	"bytes"
+	"cmp"
 	"net"
+	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
@@ -17,6 +22,9 @@ func New(name string, responses Responses, read Reader) *API {
 }
 
 // Endpoint validates a base URL and trims trailing slashes. It returns fallback if given is empty.
+//
+// On the vendor's own hosts, the path is always fallback's, because vendors show their URLs with a part of the request's
+// path. Other hosts keep their path, which a gateway may need.
 func (a *API) Endpoint(given, fallback string) (string, error) {
 	if given == "" {
 		return fallback, nil
@@ -28,7 +36,49 @@ func (a *API) Endpoint(given, fallback string) (string, error) {
 	case u.Scheme != "https" && (u.Scheme != "http" || !IsLoopback(u.Hostname())):
 		return "", a.Invalid("URL", "must begin with https:// so that credentials are not sent in cleartext")
 	}
+	if own, err := url.Parse(fallback); err == nil && isSameAPI(strings.ToLower(u.Hostname()), own.Hostname()) {
+		return u.Scheme + "://" + u.Host + own.Path, nil
+	}
 	return strings.TrimRight(given, "/"), nil
+}
+
+// isSameAPI reports whether host is own or a variant of it, as api.eu.mailgun.net is of api.mailgun.net.
+func isSameAPI(host, own string) bool {
+	domain, isAPI := strings.CutPrefix(own, "api.")
+	return host == own || isAPI && strings.HasPrefix(host, "api.") && strings.HasSuffix(host, "."+domain)
+}
+
+// endpointError marks a failure that a wrong URL can cause, so that send-test can name the setting.
+type endpointError struct{ error }
+
+func (e *endpointError) Unwrap() error     { return e.error }
+func (*endpointError) MayBeWrongURL() bool { return true }
+
+// wrongEndpoint returns the error for a reply that shows that the request did not reach the API.
+func (a *API) wrongEndpoint(r Reply, message string) error {
+	var err error = &endpointError{a.refused(Refusal{API: a.Name, Status: r.Status, Message: message})}
+	err = scoped(err, cmp.Or(a.HostScope, notifyq.ScopeProvider))
+	return notifyq.Misconfigured(notifyq.WithCode(err, strconv.Itoa(r.Status)))
+}
+
+const pageInstead = "the response is a web page; check that the URL is the API's"
+
+// isWebPage also recognizes the text that Mailgun returns, with status 200, for an unknown path.
+func isWebPage(body []byte) bool {
+	return strings.HasPrefix(http.DetectContentType(body), "text/html") || bytes.HasPrefix(body, []byte("Mailgun Magnificent API"))
+}
+
+// isFromWebServer reports whether r is how a web site answers a POST. Other pages may come from the API's own proxy.
+func isFromWebServer(r Reply) bool {
+	return (r.Status/100 == 2 || r.Status == http.StatusBadRequest || r.Status == http.StatusNotImplemented) && isWebPage(r.Body)
+}
+
+// plainOnTLS matches what Go, nginx and Apache answer to plain HTTP on a TLS port. It is anchored, so that an error that
+// quotes a payload does not match.
+var plainOnTLS = lazyregexp.New(`(?s)^(Client sent an HTTP request to an HTTPS server|<.*plain HTTP (request was sent to HTTPS port|to an SSL-enabled))`)
+
+func needsTLS(r Reply) bool {
+	return r.Status == http.StatusBadRequest && r.request != nil && r.request.URL.Scheme == "http" && plainOnTLS.MatchString(string(r.Body))
 }
 
 // Invalid is the error for a field of the vendor's Config. It never shows the value.
@@ -36,9 +86,12 @@ func (a *API) Invalid(field, rule string) error {
 	return &notifyq.InvalidError{Field: a.Name + " " + field, Rule: rule}
 }
 
-// Secret removes quotes and whitespace around a credential, and checks that it can be sent in a header.
+// Secret removes quotes, whitespace and a leading "Bearer" from a credential, and checks that it can be sent in a header.
 func (a *API) Secret(field string, value *string) error {
 	*value = secret.Clean(*value)
+	if scheme, token, ok := strings.Cut(*value, " "); ok && strings.EqualFold(scheme, "Bearer") {
+		*value = secret.Clean(token)
+	}
 	switch {
 	case *value == "":
 		return a.Invalid(field, "is required")

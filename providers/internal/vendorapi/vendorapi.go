@@ -57,6 +57,8 @@ type API struct {
 	// HostScope is the scope of every transport error, for an API whose host depends on the notification. If it is empty,
 	// a failed connection has the provider scope, and a request without a response has none.
 	HostScope notifyq.Scope
+	// AcceptsPages is set if the server may confirm a notification with a web page. The receipt then has a warning.
+	AcceptsPages bool
 
 	// Transport is the default transport.
 	Transport *http.Transport
@@ -111,7 +113,7 @@ func (a *API) Send(ctx context.Context, maxBytes int64, build func(context.Conte
 	}
 	response, sent, err := httpclient.Send(ctx, a.RoundTripper(), req)
 	if err != nil {
-		return Reply{}, a.failure(ctx, sent, err)
+		return Reply{}, &endpointError{a.failure(ctx, sent, err)}
 	}
 	defer func() { _ = response.Body.Close() }()
 	if maxBytes <= MaxResponseBytes { // the results of a batch are in its body, so it gets the whole timeout

@@ -34,6 +34,48 @@ func TestEndpointRequiresTLSExceptOnLoopback(t *testing.T) {
 	}
 }
 
+func TestEndpointCorrectsThePathOnlyOnTheVendorsHosts(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ fallback, given, want string }{
+		{"https://api.mailgun.net", "https://api.eu.mailgun.net/v3/mg.shop.example", "https://api.eu.mailgun.net"},
+		{"https://api.sendgrid.com", "https://API.sendgrid.com/v3/mail/send", "https://API.sendgrid.com"},
+		{"https://slack.com/api", "https://slack.com", "https://slack.com/api"},
+		{"https://slack.com/api", "https://slack.com/api/chat.postMessage", "https://slack.com/api"},
+		{"https://api.postmarkapp.com", "https://api.shop.example/email", "https://api.shop.example/email"},
+		{"https://sns.eu-west-1.amazonaws.com", "https://a.execute-api.eu-west-1.amazonaws.com/prod", "https://a.execute-api.eu-west-1.amazonaws.com/prod"},
+	} {
+		got, err := New("vendor", nil, nil).Endpoint(c.given, c.fallback)
+		require.NoError(t, err)
+		require.Equal(t, c.want, got)
+	}
+}
+
+func TestResponseOfAWebServerIsMisconfigured(t *testing.T) {
+	t.Parallel()
+	api := New("vendor", Responses{{Status: "2xx", Outcome: Accepted}, {Status: Others, Outcome: Permanent}},
+		func(http.Header, []byte) (id, code string) { return "", "" })
+	plain := httptest.NewRequest(http.MethodPost, "http://localhost", nil)
+	for _, c := range []struct {
+		status        int
+		body          string
+		misconfigured bool
+	}{
+		{200, "\n<!doctype html>", true},
+		{200, "Mailgun Magnificent API", true},
+		{200, "OK", false},
+		{400, "<html>\r\n<head><title>400 The plain HTTP request was sent to HTTPS port</title>", true},
+		{400, `{"error":"bad text: Client sent an HTTP request to an HTTPS server"}`, false},
+	} {
+		_, err := api.Classify(Reply{Status: c.status, Body: []byte(c.body), request: plain}, notifyq.Delivery{}, time.Now())
+		require.Equal(t, c.misconfigured, notifyq.IsMisconfigured(err), c.body)
+		require.Equal(t, c.misconfigured, notifyq.ScopeOf(err) == notifyq.ScopeProvider, c.body)
+	}
+	api.AcceptsPages = true
+	receipt, err := api.Classify(Reply{Status: 200, Body: []byte("<html>")}, notifyq.Delivery{}, time.Now())
+	require.NoError(t, err)
+	require.Equal(t, pageInstead, receipt.Warning)
+}
+
 // A code that could contain notification data is reported only if it is in the table.
 func TestErrorCodesOfRejections(t *testing.T) {
 	t.Parallel()
