@@ -15,11 +15,15 @@ import (
 
 // browserDomains belong to the browser vendors, so a subscriber cannot point them at a private address. They are
 // requested by name, which works with a proxy's allow-list and on networks without external DNS.
-var browserDomains = []string{googleDomain, ".push.services.mozilla.com", ".push.apple.com", ".notify.windows.com"}
+var browserDomains = append([]string{".push.services.mozilla.com", ".push.apple.com", ".notify.windows.com"}, googleDomains...)
 
-const googleDomain = ".fcm.googleapis.com"
+// googleDomains are those of Chrome's stable channel, and of its other channels and Chromium.
+var googleDomains = []string{".fcm.googleapis.com", ".jmt17.google.com"}
 
-func inDomain(host, domain string) bool { return strings.HasSuffix("."+strings.ToLower(host), domain) }
+func inDomains(host string, domains []string) bool {
+	host = "." + strings.ToLower(host)
+	return slices.ContainsFunc(domains, func(domain string) bool { return strings.HasSuffix(host, domain) })
+}
 
 // guardedTransport applies SSRF protection to a caller's transport, whose dialer may only see the address of a proxy.
 type guardedTransport struct {
@@ -30,7 +34,7 @@ type guardedTransport struct {
 
 func (g *guardedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	host := strings.ToLower(req.URL.Hostname())
-	if slices.ContainsFunc(browserDomains, func(domain string) bool { return inDomain(host, domain) }) {
+	if inDomains(host, browserDomains) {
 		return g.next.RoundTrip(req)
 	}
 	ctx, cancel := context.WithTimeout(req.Context(), httpclient.ConnectTimeout)

@@ -35,7 +35,7 @@ func TestCustomTransportKeepsSSRFProtection(t *testing.T) {
 	cfg.AllowCIDRs = nil
 	for host, allowed := range map[string]bool{
 		"push.example": false, "web.push.apple.com.example": false, "xfcm.googleapis.com": false, "web.push.apple.com": true,
-		"[::1%25.push.apple.com]": false,
+		"[::1%25.push.apple.com]": false, "jmt17.google.com": true, "sites.google.com": false,
 	} {
 		called := false
 		d.Recipient = "https://" + host + "/1"

@@ -125,7 +125,7 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.Transport != nil {
 		api.UseTransport(&guardedTransport{next: cfg.Transport, guard: s.guard, lookup: net.DefaultResolver.LookupNetIP})
 	}
-	api.Build, api.HostScope = s.request, notifyq.ScopeDestination
+	api.Build, api.HostScope, api.AcceptsPages = s.request, notifyq.ScopeDestination, true
 	return &Provider{api, s.public}, nil
 }
 
@@ -242,7 +242,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		req.Header.Set("Urgency", urgency)
 	}
 	// Google uses the topic as a collapse key and keeps only four per browser, too few for delivery keys.
-	if m.CollapseID != "" || !inDomain(target.Hostname(), googleDomain) {
+	if m.CollapseID != "" || !inDomains(target.Hostname(), googleDomains) {
 		req.Header.Set("Topic", topic(m.CollapseID, d))
 	}
 	for name, value := range map[string]string{

@@ -312,6 +312,7 @@ func TestGoogleGetsATopicOnlyForACollapseID(t *testing.T) {
 	}{
 		{"fcm.googleapis.com", "", false},
 		{"FCM.googleapis.com:443", "", false},
+		{"jmt17.google.com", "", false},
 		{"fcm.googleapis.com", `"collapseId":"a",`, true},
 		{"web.push.apple.com", "", true},
 	} {
