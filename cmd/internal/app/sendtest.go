@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/cmd/internal/vendors"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -59,6 +60,9 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	if !ok {
 		return exitSettings
 	}
+	for _, warning := range s.Warnings {
+		_, _ = fmt.Fprintf(p.Stderr, "%s: warning: %s\n", p.name(), warning)
+	}
 	channel := s.Channels[0]
 	names := s.ProvidersOf(channel)
 	name := cmp.Or(*chosen, names[0])
@@ -76,7 +80,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 		return p.ended(err)
 	}
 	defer providers.Close()
-	return p.deliverTest(ctx, name, providers.Channels[channel], d)
+	return p.deliverTest(ctx, name, s.Account(name).Vendors, providers.Channels[channel], d)
 }
 
 // testDelivery applies the provider's checks, as scheduling does.
@@ -140,7 +144,7 @@ func readTestPayload(given string) (json.RawMessage, error) {
 }
 
 // deliverTest makes one attempt, prints its outcome and returns the exit code.
-func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.ProviderConfig, d notifyq.Delivery) int {
+func (p Process) deliverTest(ctx context.Context, name string, set vendors.Values, cfg notifyq.ProviderConfig, d notifyq.Delivery) int {
 	line := func(label, value string) {
 		if value != "" {
 			_, _ = fmt.Fprintf(p.Stdout, "%-12s %s\n", label+":", strings.Map(printableRune, value))
@@ -150,17 +154,26 @@ func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.Provi
 	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
 	receipt, err := cfg.Provider.Deliver(ctx, d)
-	line("Outcome", testOutcome(err))
 	if err == nil {
+		outcome, code := "accepted", exitOK
+		remedy := vendors.Unconfirmed(name, set, receipt)
+		if remedy != "" {
+			outcome, code = "unconfirmed; a worker would mark the job as sent, but probably nothing was delivered", exitFailed
+		}
+		line("Outcome", outcome)
 		line("Message ID", receipt.ProviderID)
 		line("Warning", receipt.Warning)
-		return exitOK
+		line("Remedy", remedy)
+		return code
 	}
+	remedy := vendors.Remedy(name, err)
+	line("Outcome", testOutcome(err, remedy != ""))
 	line("Error code", notifyq.CodeOf(err))
 	line("Response", err.Error())
 	if delay, ok := notifyq.RetryDelay(err); ok {
 		line("Retry after", delay.String())
 	}
+	line("Remedy", remedy)
 	return exitFailed
 }
 
@@ -172,10 +185,10 @@ func printableRune(r rune) rune {
 	return -1
 }
 
-func testOutcome(err error) string {
+func testOutcome(err error, hasRemedy bool) string {
 	switch {
-	case err == nil:
-		return "accepted"
+	case notifyq.IsPermanent(err) && hasRemedy: // a setting may be at fault
+		return "rejected"
 	case notifyq.IsPermanent(err):
 		return "rejected; check the recipient and the payload"
 	case notifyq.IsMisconfigured(err):

@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -55,7 +56,7 @@ func newTokens(s settings.Settings) *tokens {
 	return t
 }
 
-// Token returns an access token for smtp.Config. Its errors never include settings.
+// Token returns an access token for smtp.Config. Its errors never include the values of settings.
 func (t *tokens) Token(ctx context.Context) (string, error) {
 	select {
 	case t.lock <- struct{}{}:
@@ -94,6 +95,18 @@ func (t *tokens) request(ctx context.Context) (*oauth2.Token, error) {
 
 var tokenErrorCode = lazyregexp.New(`^[a-z_]{1,64}$`)
 
+const checkTokenURL = "check that SMTP_TOKEN_URL is the token endpoint, which usually ends in /token"
+
+// tokenRemedies has the remedy for each error code of RFC 6749, 5.2.
+var tokenRemedies = map[string]string{
+	"invalid_client":         "check SMTP_CLIENT_ID, and that SMTP_CLIENT_SECRET is the secret's value, not its ID",
+	"unauthorized_client":    "check that SMTP_CLIENT_ID belongs to the tenant in SMTP_TOKEN_URL, and to SMTP_REFRESH_TOKEN if that is set",
+	"invalid_grant":          "SMTP_REFRESH_TOKEN must be a current refresh token of this client, not an access token",
+	"unsupported_grant_type": "set SMTP_REFRESH_TOKEN for Google, and leave it unset for client credentials",
+	"invalid_scope":          "check SMTP_TOKEN_SCOPE; Microsoft 365 needs https://outlook.office365.com/.default",
+	"invalid_request":        "check SMTP_TOKEN_URL; Microsoft 365 also needs SMTP_TOKEN_SCOPE, and Google needs SMTP_REFRESH_TOKEN",
+}
+
 // tokenError classifies a failed token request. It drops the original error, which may quote the URL and the
 // response.
 func tokenError(ctx context.Context, err error) error {
@@ -110,12 +123,12 @@ func tokenError(ctx context.Context, err error) error {
 		if status/100 == 5 || status == http.StatusTooManyRequests {
 			return notifyq.Unavailable(cause)
 		}
-		return notifyq.Misconfigured(cause)
+		return notifyq.Misconfigured(fmt.Errorf("%w; %s", cause, cmp.Or(tokenRemedies[refused.ErrorCode], checkTokenURL)))
 	case reason == nil:
-		return notifyq.Misconfigured(errors.New("the token server returned no token"))
+		return notifyq.Misconfigured(errors.New("the token server returned no token; " + checkTokenURL))
 	case errors.As(err, &certificate):
-		return notifyq.Misconfigured(fmt.Errorf("token server: %w", reason))
+		return notifyq.Misconfigured(fmt.Errorf("token server: %w; check SMTP_TOKEN_URL, or set SSL_CERT_FILE for a private CA", reason))
 	default:
-		return notifyq.Unavailable(fmt.Errorf("no response from the token server: %w", reason))
+		return notifyq.Unavailable(fmt.Errorf("no response from the token server: %w; check SMTP_TOKEN_URL and the network", reason))
 	}
 }

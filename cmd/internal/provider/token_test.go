@@ -164,10 +164,12 @@ func TestTokenErrorHasReasonButNoSecret(t *testing.T) {
 		misconfigured bool
 		wantErr       string
 	}{
-		"wrong secret":    {401, `{"error":"invalid_client","error_description":"canary-secret-0123"}`, true, "returned status 401: invalid_client"},
+		"wrong secret":    {401, `{"error":"invalid_client","error_description":"canary-secret-0123"}`, true, "returned status 401: invalid_client; check SMTP_CLIENT_ID"},
+		"an access token": {400, `{"error":"invalid_grant"}`, true, "invalid_grant; SMTP_REFRESH_TOKEN must be"},
+		"no scope":        {400, `{"error":"invalid_request"}`, true, "also needs SMTP_TOKEN_SCOPE"},
 		"an echo":         {400, `{"error":"canary-secret-0123"}`, true, "returned status 400"},
 		"no token":        {200, `{"canary":1}`, true, "returned no token"},
-		"another page":    {200, `<html>canary`, true, "returned no token"},
+		"another page":    {200, `<html>canary`, true, "returned no token; check that SMTP_TOKEN_URL"},
 		"a redirect":      {307, ``, true, "returned status 307"},
 		"down":            {503, `canary`, false, "returned status 503"},
 		"too many":        {429, `canary`, false, "returned status 429"},

@@ -292,8 +292,9 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 	if !complete {
 		return
 	}
+	name, provider, _ := strings.Cut(by, "=")
+	c.s.Warnings = append(c.s.Warnings, v.Warnings(provider, c.s.Vendors)...)
 	if _, err := v.New(c.s.Vendors, vendors.Env{}); err != nil {
-		name, provider, _ := strings.Cut(by, "=")
 		c.problems = append(c.problems, fmt.Errorf("%s: cannot use %s: one of its settings %w", name, provider, vendors.Rule(err)))
 	}
 }

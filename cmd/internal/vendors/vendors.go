@@ -3,8 +3,10 @@
 package vendors
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -81,7 +83,18 @@ func Find(name string) *Vendor {
 }
 
 // Read converts and validates one setting, independently of the others.
-func (v *Vendor) Read(s Setting, given string) (value string, err error) {
+func (v *Vendor) Read(s Setting, given string) (string, error) {
+	value, err := v.read(s, given)
+	if err == nil {
+		return value, nil
+	}
+	if mistake := cmp.Or(s.mistake(given), s.mistake(value)); mistake != "" {
+		err = fmt.Errorf("%w; it %s", err, mistake)
+	}
+	return "", err
+}
+
+func (v *Vendor) read(s Setting, given string) (value string, err error) {
 	// Non-secret values are logged at startup.
 	if !s.Secret && strings.ContainsFunc(given, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return "", errors.New("must be printable and on one line")

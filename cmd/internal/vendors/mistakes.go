@@ -1,0 +1,264 @@
+package vendors
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+)
+
+// mistake is a value that is often given for a setting, and is probably wrong.
+type mistake struct {
+	setting string
+	form    lazyregexp.Regexp
+	// text continues a sentence whose subject is the setting.
+	text string
+}
+
+const availabilityZone = "looks like an availability zone; remove its last letter, as in eu-central-1"
+
+var mistakes = []mistake{
+	{"SES_REGION", lazyregexp.New(`-\d[a-z]$`), availabilityZone},
+	{"SNS_REGION", lazyregexp.New(`-\d[a-z]$`), availabilityZone},
+	{"SES_URL", lazyregexp.New(`email-smtp\.`), "names the SMTP endpoint; leave it unset, or use PROVIDER=smtp"},
+	{"AWS_SECRET_ACCESS_KEY", lazyregexp.New(`^A[KS]IA[A-Z0-9]{16}$`), "looks like an access key ID; swap it with AWS_ACCESS_KEY_ID"},
+	{"MAILGUN_API_KEY", lazyregexp.New(`^pubkey-`), "is the public validation key; use an API key or a domain sending key"},
+	{"MAILGUN_DOMAIN", lazyregexp.New(`[/@]`), "takes only the name, such as mg.shop.example; a region's URL belongs in MAILGUN_URL"},
+	{"TWILIO_ACCOUNT_SID", lazyregexp.New(`^SK`), "is an API key SID, which belongs in TWILIO_API_KEY_SID"},
+	{"TWILIO_SECRET", lazyregexp.New(`^(AC|SK)[0-9a-f]{32}$`), "looks like a SID; use the auth token or the API key's secret"},
+	{"TWILIO_FROM", lazyregexp.New(`^\d{10,15}$`), "has no +; write the number as +15550100, and quote it in YAML"},
+	{
+		"FCM_SERVICE_ACCOUNT", lazyregexp.New(`"(project_info|apiKey)"|^AAAA.*:APA91|^AIza`),
+		"is an app's configuration or a legacy key; generate a private key under Project settings > Service accounts",
+	},
+	{"FCM_PROJECT_ID", lazyregexp.New(`^\d+:\d+:`), "is an app ID; use the project ID, such as shop-1234"},
+	{
+		"APNS_KEY", lazyregexp.New(`\.(p12|cer)$|BEGIN CERTIFICATE`),
+		"is a certificate; create a signing key (.p8) under Keys in the Apple Developer account",
+	},
+	{"WEBPUSH_KEY", lazyregexp.New(`^B[\w+/-]{86}=?$`), "is the public key; use the private key of the same pair"},
+	{"WEBPUSH_SUBJECT", lazyregexp.New(`[@/]localhost\b`), "names localhost, which Apple's push service rejects; use a public address"},
+	{"SLACK_TOKEN", lazyregexp.New(`^https://`), "is a webhook URL; use the app's Bot User OAuth Token (xoxb-…)"},
+	{"SLACK_TOKEN", lazyregexp.New(`^xapp-`), "is an app-level token; use the app's Bot User OAuth Token (xoxb-…)"},
+}
+
+// testValues are the values with which a vendor accepts a message and discards it.
+var testValues = Values{"POSTMARK_TOKEN": "POSTMARK_API_TEST", "TWILIO_FROM": "+15005550006"}
+
+const discards = "is the vendor's test value, with which nothing is delivered; use your account's own"
+
+// mistake describes what is probably wrong with a value, without quoting it. It returns "" if nothing is.
+func (s Setting) mistake(value string) string {
+	for _, m := range mistakes {
+		if m.setting == s.Name && m.form.MatchString(value) {
+			return m.text
+		}
+	}
+	switch {
+	case value == "":
+	case value == testValues[s.Name]:
+		return discards
+	case s.Secret && s.Open == nil && isFile(value):
+		return "is the path of a file; to read the file, use " + s.Name + "_FILE"
+	}
+	return ""
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
+}
+
+// Warnings describes the valid settings of a provider, such as ses or eu_ses, that are probably wrong.
+func (v *Vendor) Warnings(provider string, set Values) (found []string) {
+	for _, s := range v.Settings {
+		if text := s.mistake(set[s.Name]); text != "" {
+			found = append(found, labelled(provider, s.Name+" "+text))
+		}
+	}
+	return found
+}
+
+// remedy is the advice for some of a provider's errors.
+type remedy struct {
+	// codes lists error codes, separated by spaces. Empty matches every error of the class.
+	codes string
+	text  string
+	// permanent selects permanent errors instead of misconfigured ones.
+	permanent bool
+}
+
+var awsKeys = remedy{
+	codes: "IncompleteSignature IncompleteSignatureException InvalidSignatureException SignatureDoesNotMatch InvalidClientTokenId " +
+		"UnrecognizedClientException ExpiredToken ExpiredTokenException InvalidToken",
+	text: "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; SMTP credentials do not work, and temporary keys need AWS_SESSION_TOKEN",
+}
+
+// remedies has a list for each kind of provider. The first match applies.
+var remedies = map[string][]remedy{
+	"http": {{text: "check the user and password in PROVIDER_URL, and the gateway's account"}},
+	"smtp": {{
+		codes: "535 5.7.3 5.7.8 5.7.139",
+		text:  "check the login in SMTP_URL; with OAuth, check SMTP_TOKEN_SCOPE and that the application may send as that user",
+	}},
+	"resend": {
+		{codes: "401 missing_api_key invalid_api_key restricted_api_key suspended_api_key invalid_permission", text: "RESEND_API_KEY must be a key (re_…) with sending access"},
+		{codes: "daily_quota_exceeded monthly_quota_exceeded", text: "wait for the quota, or raise it in Resend"},
+		{text: "verify the domain of RESEND_FROM in Resend, and check that RESEND_API_KEY may send from it"},
+	},
+	"postmark": {
+		{codes: "10", text: "POSTMARK_TOKEN must be a server's API token, not the account's"},
+		{codes: "300 400 401", text: "confirm the domain or the sender signature of POSTMARK_FROM in Postmark"},
+		{codes: "1235 1236", text: "POSTMARK_STREAM must be the ID of one of the server's streams, such as outbound"},
+		{text: "check that the account of POSTMARK_TOKEN is approved and may send"},
+	},
+	"sendgrid": {
+		{codes: "400 403", text: "verify SENDGRID_FROM under Sender Authentication, and give SENDGRID_API_KEY the Mail Send permission"},
+		{text: "SENDGRID_API_KEY must be the whole key (SG.…) of an account with credit; an EU subuser needs SENDGRID_URL=https://api.eu.sendgrid.com"},
+	},
+	"mailgun": {
+		{codes: "401 404", text: "check MAILGUN_API_KEY and MAILGUN_DOMAIN; MAILGUN_URL must be https://api.eu.mailgun.net for an EU domain, and unset for a US one"},
+		{text: "check MAILGUN_FROM, and that MAILGUN_DOMAIN is verified; a sandbox domain sends only to its authorized recipients"},
+	},
+	"ses": {
+		awsKeys,
+		{codes: "MessageRejected MailFromDomainNotVerifiedException", text: "verify SES_FROM in the region SES_REGION; in the sandbox, verify the recipient too"},
+		{codes: "NotFoundException BadRequestException ConfigurationSetDoesNotExist", text: "SES_CONFIGURATION_SET and any template must exist in the region SES_REGION"},
+		{text: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role must allow ses:SendEmail and ses:SendRawEmail"},
+	},
+	"sns": {
+		awsKeys,
+		{codes: "InvalidParameter UserError", text: "SNS_FROM must be one of the account's numbers or sender IDs in the region SNS_REGION"},
+		{text: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role must allow sns:Publish"},
+	},
+	"twilio": {
+		{codes: "401 20003 20008", text: "TWILIO_SECRET must be the live auth token of TWILIO_ACCOUNT_SID, or the secret of TWILIO_API_KEY_SID if that is set"},
+		{codes: "21609", text: "TWILIO_STATUS_URL, or else PUBLIC_URL, must be a public URL"},
+		{codes: "21408 21608", text: "enable the country in Twilio's geo permissions; a trial account sends only to verified numbers"},
+		{text: "check that the account is active, and that TWILIO_FROM is one of its senders; a number begins with + and the country code"},
+	},
+	"vonage": {
+		{codes: "4 401", text: "check VONAGE_API_KEY and VONAGE_API_SECRET; the key is the shorter one, and the signature secret does not work"},
+		{codes: "15", text: "VONAGE_FROM must be one of the account's numbers, or a sender ID in a country that allows it"},
+		{codes: "29", text: "add the recipient to the trial account's test numbers, or add credit"},
+		{text: "check the account's balance, VONAGE_API_KEY, VONAGE_API_SECRET, VONAGE_FROM and VONAGE_STATUS_URL"},
+	},
+	"fcm": {
+		{codes: "SENDER_ID_MISMATCH", text: "FCM_SERVICE_ACCOUNT and FCM_PROJECT_ID must belong to the app's Firebase project"},
+		{codes: "THIRD_PARTY_AUTH_ERROR APNS_AUTH_ERROR", text: "upload the APNs key or the Web Push key in the Firebase project's settings"},
+		{
+			codes: "PERMISSION_DENIED SERVICE_DISABLED CONSUMER_INVALID RESOURCE_PROJECT_INVALID",
+			text:  "check FCM_PROJECT_ID, enable the Firebase Cloud Messaging API in that project, and allow FCM_SERVICE_ACCOUNT to use it",
+		},
+		{text: "set FCM_SERVICE_ACCOUNT to a service account's key file whose key has not been deleted, and check the clock"},
+	},
+	"apns": {
+		{
+			codes: "BadDeviceToken BadEnvironmentKeyInToken BadEnvironmentKeyIdInToken",
+			text:  "APNS_URL must be https://api.sandbox.push.apple.com for a development build, and unset for TestFlight and the App Store; APNS_KEY must allow that environment",
+		},
+		{codes: "BadTopic TopicDisallowed DeviceTokenNotForTopic InvalidPushType", text: "APNS_TOPIC must be the app's bundle ID without the team ID, followed by .voip if APNS_TYPE is voip"},
+		{text: "APNS_KEY_ID must be the ID in the name of APNS_KEY's file, and APNS_TEAM_ID the team that owns it"},
+	},
+	"webpush": {
+		{text: "WEBPUSH_KEY must be the private half of the key with which the browser subscribed, and WEBPUSH_SUBJECT a public address"},
+		{codes: noCode, permanent: true, text: "if the push service has a private address, add its range to WEBPUSH_ALLOW_CIDRS"},
+	},
+	"slack": {
+		{codes: "not_in_channel channel_not_found", permanent: true, text: "use the channel's ID, and invite the bot of SLACK_TOKEN to the channel"},
+		{codes: "unknown_method", text: "SLACK_URL must end in /api"},
+		{text: "SLACK_TOKEN must be the app's Bot User OAuth Token (xoxb-…) with the chat:write scope; reinstall the app after adding a scope"},
+	},
+	"telegram": {
+		{codes: "chat_not_found not_started not_member", permanent: true, text: "use the chat's numeric ID; the user must first start the bot of TELEGRAM_TOKEN, or add it to the group"},
+		{text: "TELEGRAM_TOKEN must be the bot's current token from @BotFather"},
+	},
+}
+
+// noCode stands for an error without a code in remedy.codes.
+const noCode = "-"
+
+// inURL has the settings that are part of a provider's URL, besides its URL setting.
+var inURL = Values{"ses": "SES_REGION", "sns": "SNS_REGION", "twilio": "TWILIO_ACCOUNT_SID", "fcm": "FCM_PROJECT_ID"}
+
+// Remedy returns advice that names the settings behind a failed delivery, or "". The provider may have a label.
+func Remedy(provider string, err error) string {
+	kind, code := kindOf(provider), notifyq.CodeOf(err)
+	var endpoint interface{ MayBeWrongURL() bool }
+	if errors.As(err, &endpoint) && kind != "webpush" { // whose URL is the recipient
+		if code != "" {
+			return labelled(provider, checkURL(kind))
+		}
+		names := urlSetting(kind)
+		if region := inURL[kind]; strings.HasSuffix(region, "_REGION") {
+			names = region + ", " + names
+		}
+		return labelled(provider, "check "+names+" and the network; a proxy needs PROVIDER_PROXY_URL, and a private CA needs SSL_CERT_FILE")
+	}
+	for _, r := range remedies[kind] {
+		ofClass := r.permanent && notifyq.IsPermanent(err) || !r.permanent && notifyq.IsMisconfigured(err) && endpoint == nil
+		if ofClass && (r.codes == "" || slices.Contains(strings.Fields(r.codes), cmp.Or(code, noCode))) {
+			return labelled(provider, r.text)
+		}
+	}
+	return ""
+}
+
+// Unconfirmed returns advice if a provider's receipt does not show that a message is on its way, and "" otherwise.
+func Unconfirmed(provider string, set Values, receipt notifyq.Receipt) string {
+	kind := kindOf(provider)
+	v := Find(kind)
+	switch {
+	case kind == "http" && receipt.Warning != "": // a gateway need not return an ID
+		return labelled(provider, checkURL(kind))
+	case v == nil || kind == "webpush":
+		return ""
+	case receipt.ProviderID == "":
+		return labelled(provider, "the response has no message ID; "+checkURL(kind))
+	}
+	for _, s := range v.Settings {
+		if value, has := testValues[s.Name]; has && set[s.Name] == value {
+			return labelled(provider, s.Name+" "+discards)
+		}
+	}
+	return ""
+}
+
+func urlSetting(kind string) string {
+	if kind == "http" {
+		return "PROVIDER_URL"
+	}
+	return strings.ToUpper(kind) + "_URL"
+}
+
+// checkURL is the advice for a response that did not come from the provider's API.
+func checkURL(kind string) string {
+	name := urlSetting(kind)
+	v := Find(kind)
+	if v == nil {
+		return name + " must be the gateway's endpoint, with its scheme and its whole path"
+	}
+	i := slices.IndexFunc(v.Settings, func(s Setting) bool { return s.Name == name })
+	text := name + " must be unset, or a base URL such as " + v.Settings[i].Example
+	if other := inURL[kind]; other != "" {
+		text += "; also check " + other
+	}
+	return text
+}
+
+func kindOf(provider string) string { return provider[strings.LastIndexByte(provider, '_')+1:] }
+
+// labelled gives the settings in text the prefix of the provider's label, if it has one.
+func labelled(provider, text string) string {
+	label, kind, ok := strings.Cut(strings.ToUpper(provider), "_")
+	if !ok {
+		return text
+	}
+	own := regexp.MustCompile(`\b((` + regexp.QuoteMeta(kind) + `|AWS)_[A-Z_]+|PROVIDER_URL)\b`)
+	return own.ReplaceAllString(text, label+"_$0")
+}
