@@ -49,7 +49,10 @@
 //	QUIT fails after the message was accepted                accepted
 //
 // Servers use 5.7.1 both for "relaying denied" and for a recipient's policy. It is permanent unless its text matches
-// a known account problem.
+// a known account problem, or denies access to a session without a login.
+//
+// An unknown mailbox without an enhanced status code is marked with [notifyq.Suppress] only if the same Provider has
+// recently sent mail to its domain. Some servers refuse a client in the same words.
 //
 // # Timeouts
 //

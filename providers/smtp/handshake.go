@@ -3,6 +3,7 @@ package smtp
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"slices"
@@ -14,11 +15,13 @@ import (
 )
 
 var (
-	errNoStartTLS = errors.New("the server does not offer STARTTLS; to send unencrypted, set TLS to none")
+	errNoStartTLS = errors.New("the server does not offer STARTTLS; check the port, or add ?tls=none to the URL to send unencrypted (TLSNone in Go)")
 	errNoAuth     = errors.New("the server offers neither AUTH PLAIN nor AUTH LOGIN")
 	errNoXOAUTH2  = errors.New("the server does not offer AUTH XOAUTH2")
 	errNoToken    = errors.New("cannot obtain an access token")
 )
+
+const addStartTLS = "the connection is not encrypted: add ?tls=starttls to the URL (TLSStartTLS in Go)"
 
 // handshake reads the greeting, secures the connection and authenticates.
 func (s *session) handshake(ctx context.Context) error {
@@ -26,13 +29,19 @@ func (s *session) handshake(ctx context.Context) error {
 	if s.p.cfg.TLS == TLSImplicit {
 		s.at = stageTLS
 		secured := tls.Client(stream, s.p.tls)
-		if err := s.conn.within(s.p.cfg.ConnectTimeout, func() error { return secured.HandshakeContext(ctx) }); err != nil {
+		err := s.conn.within(s.p.cfg.ConnectTimeout, func() error { return secured.HandshakeContext(ctx) })
+		switch {
+		case answersWith(err, "220"):
+			return notifyq.Misconfigured(errNoImplicitTLS)
+		case answersWith(err, "HTTP/"):
+			return notifyq.Misconfigured(errNotSMTP)
+		case err != nil:
 			return err
 		}
 		stream = secured
 	}
 	s.at = stageGreeting
-	if err := s.conn.within(s.p.cfg.CommandTimeout, func() error { return s.conn.greet(stream, s.p.cfg.Host) }); err != nil {
+	if err := s.readGreeting(ctx, stream); err != nil {
 		return err
 	}
 	s.at = stageEHLO
@@ -66,7 +75,7 @@ func (s *session) credentials(ctx context.Context) (smtp.Auth, error) {
 	mechanisms := strings.Fields(strings.ToUpper(offered))
 	if s.p.cfg.Tokens != nil {
 		if !slices.Contains(mechanisms, "XOAUTH2") {
-			return nil, notifyq.Misconfigured(errNoXOAUTH2)
+			return nil, s.noMechanism(errNoXOAUTH2, mechanisms)
 		}
 		ctx, cancel := context.WithTimeout(ctx, s.p.cfg.ConnectTimeout)
 		defer cancel()
@@ -82,7 +91,39 @@ func (s *session) credentials(ctx context.Context) (smtp.Auth, error) {
 			return s.p.auth(mechanism), nil
 		}
 	}
-	return nil, notifyq.Misconfigured(errNoAuth)
+	return nil, s.noMechanism(errNoAuth, mechanisms)
+}
+
+// noMechanism explains why the server offers no usable login. Most servers offer one only after STARTTLS.
+func (s *session) noMechanism(err error, offered []string) error {
+	switch {
+	case s.couldStartTLS():
+		err = withRemedy(err, addStartTLS)
+	case len(offered) == 0:
+		err = withRemedy(err, "use its submission port, or remove the login from the URL")
+	case slices.Contains(offered, "XOAUTH2"):
+		err = withRemedy(err, "it expects OAuth: set SMTP_TOKEN_URL instead of a password (Tokens in Go)")
+	default:
+		err = withRemedy(err, "enable that on the server")
+	}
+	return notifyq.Misconfigured(err)
+}
+
+// couldStartTLS reports whether the server offers encryption that this session does not use.
+func (s *session) couldStartTLS() bool {
+	greeted := s.at != stageGreeting && s.at != stageEHLO
+	return greeted && s.p.cfg.TLS == TLSNone && s.conn.offers("STARTTLS")
+}
+
+// certificateRemedy returns what to do about a certificate that failed verification, or "".
+func certificateRemedy(err error) string {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return "to trust a private CA, name its PEM file in SSL_CERT_FILE (TLSConfig.RootCAs in Go)"
+	}
+	if _, ok := errors.AsType[x509.HostnameError](err); ok {
+		return "use a host name from the certificate in the URL"
+	}
+	return ""
 }
 
 // withoutToken keeps only errors that were classified for notifyq. Others may contain a secret.

@@ -27,6 +27,8 @@ type Provider struct {
 	idDomain string
 	helo     string
 	pool     *pool
+	port     *port
+	history  *history
 	tls      *tls.Config                      // nil for none
 	auth     func(mechanism string) smtp.Auth // holds the password
 	conceal  func(string) string              // redacts the password
@@ -63,6 +65,8 @@ func New(cfg Config) (*Provider, error) {
 	// Only these two closures keep the password, and functions print as addresses.
 	p.auth, p.conceal = authOf(cfg), concealerOf(cfg)
 	p.cfg.Password = ""
+	p.port = newPort()
+	p.history = newHistory()
 	p.pool = &pool{idleTimeout: cmp.Or(cfg.IdleTimeout, defaultIdleTimeout)}
 	// A program that creates a provider for each email would otherwise accumulate connections until they time out.
 	runtime.AddCleanup(p, func(idle *pool) { go idle.closeIdle() }, p.pool)

@@ -16,13 +16,14 @@ type refusedCopy struct {
 
 // receipt describes the accepted message. The warning names every refused field before quoting the first reply, so
 // that truncation does not hide a field.
-func (m *outgoing) receipt(queueID string, refused []refusedCopy) notifyq.Receipt {
+func (m *outgoing) receipt(queueID string, refused []refusedCopy, known *history) notifyq.Receipt {
 	var bounced []string
 	if len(refused) > 0 {
 		fields := make([]string, len(refused))
 		for i, r := range refused {
 			fields[i] = r.field + " (" + r.reply.code() + ")"
-			if notifyq.SuppressionOf(classify(r.reply, "", 0)) != "" {
+			unknown := notifyq.SuppressionOf(classify(r.reply, "", 0)) != ""
+			if unknown && (r.reply.hasEnhancedCode() || known.admits(r.address)) {
 				bounced = append(bounced, r.address)
 			}
 		}

@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"regexp"
 	"strings"
 	"time"
@@ -47,13 +49,15 @@ func (p *Provider) send(ctx context.Context, msg *outgoing) (notifyq.Receipt, er
 	if err != nil {
 		return notifyq.Receipt{}, s.failure(ctx, err)
 	}
-	return msg.receipt(s.queued, s.refused), nil
+	p.history.accept(msg.To.Email)
+	return msg.receipt(s.queued, s.refused, p.history), nil
 }
 
 // run connects if necessary, sends the message, and then pools or closes the connection.
 func (s *session) run(ctx context.Context) error {
 	if !s.reused {
 		if err := s.dial(ctx); err != nil {
+			s.p.history.forget()
 			return err
 		}
 	}
@@ -61,6 +65,9 @@ func (s *session) run(ctx context.Context) error {
 	// Cancellation closes the connection, because the next command would overwrite a deadline.
 	stop := context.AfterFunc(ctx, s.conn.close)
 	err := s.exchange(ctx)
+	if _, lost := errors.AsType[*net.OpError](err); lost || errors.Is(err, io.EOF) {
+		s.p.history.forget()
+	}
 	reusable := s.finish(err)
 	if stop() && reusable {
 		s.p.pool.put(s.conn)
@@ -142,16 +149,13 @@ func (s *session) blamesConnection(reply *ReplyError) bool {
 // failure classifies and redacts an error.
 func (s *session) failure(ctx context.Context, err error) error {
 	if reply := replyError(s.at, err, s.clean); reply != nil {
-		var wait time.Duration
-		if s.at.inMessage() {
-			wait = s.p.cfg.RetryDelay
-		}
-		return classify(reply, s.at.moment(s.msg.NeedsUTF8()), wait)
+		return s.refusal(reply)
 	}
 	var certificate *tls.CertificateVerificationError
 	switch {
 	case notifyq.IsMisconfigured(err) || errors.As(err, &certificate):
-		return notifyq.WithScope(notifyq.Misconfigured(s.described(err)), notifyq.ScopeProvider)
+		err = withRemedy(s.described(err), certificateRemedy(err))
+		return notifyq.WithScope(notifyq.Misconfigured(err), notifyq.ScopeProvider)
 	case notifyq.IsPermanent(err):
 		return notifyq.Permanent(s.described(err))
 	}
@@ -163,9 +167,10 @@ func (s *session) failure(ctx context.Context, err error) error {
 		return notifyq.Ambiguous(err)
 	case s.at.inMessage():
 		return notifyq.NotSent(err)
-	default:
-		return notifyq.WithScope(notifyq.Unavailable(err), notifyq.ScopeProvider) // the server knows nothing about the message yet
+	case !s.p.port.greeted.Load():
+		err = withRemedy(err, "check the host and the port in the URL, and that no firewall blocks them")
 	}
+	return notifyq.WithScope(notifyq.Unavailable(err), notifyq.ScopeProvider) // the server knows nothing about the message yet
 }
 
 // described adds the stage. An error that quotes a secret or an address is replaced by its redacted text.

@@ -14,9 +14,11 @@ import (
 )
 
 const (
-	codeStartData    = 354
-	codeClosing      = 421
-	codeAuthRequired = 530
+	codeStartData          = 354
+	codeClosing            = 421
+	codeAuthRequired       = 530
+	codeBadCredentials     = 535
+	codeEncryptionRequired = 538
 )
 
 var errNoSMTPUTF8 = errors.New("an address needs SMTPUTF8, which the server does not offer")

@@ -29,7 +29,7 @@ func ParseURL(rawURL string) (Config, error) {
 	case u.Opaque != "" || u.Host == "" || u.Hostname() == "":
 		return Config{}, invalid("URL", "must include a host")
 	case u.Path != "" && u.Path != "/":
-		return Config{}, invalid("URL", "must not have a path")
+		return Config{}, invalid("URL", "must not have a path; percent-encode / in a password")
 	case u.Fragment != "":
 		return Config{}, invalid("URL", "must not have a fragment; percent-encode # in a password")
 	}

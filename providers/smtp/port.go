@@ -1,0 +1,163 @@
+package smtp
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/textproto"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/notifyq/notifyq"
+)
+
+// A port with implicit TLS waits for the client to speak first, so it looks like a server that greets slowly. A TLS
+// handshake on a second connection tells them apart, while the first connection keeps waiting.
+const (
+	// probeAfter exceeds the usual greeting pauses, such as Postfix's 6 s, because those servers penalize a client that
+	// speaks first.
+	probeAfter = 10 * time.Second
+	// probeSoonAfter applies if the port is probably wrong.
+	probeSoonAfter = time.Second
+	probeTimeout   = 10 * time.Second
+	probeValidFor  = time.Minute
+)
+
+var (
+	errImplicitTLS   = errors.New("this port expects TLS from the start: use smtps:// in the URL (TLSImplicit in Go)")
+	errNoImplicitTLS = errors.New("this port does not start with TLS: use smtp:// with ?tls=starttls in the URL (TLSStartTLS in Go)")
+	errNotSMTP       = errors.New("this port does not speak SMTP: check the port in the URL")
+)
+
+// port holds what is known about the protocol of the server's port.
+type port struct {
+	patience time.Duration // probeAfter, except in tests
+
+	greeted atomic.Bool // the server has spoken SMTP, so it is never probed
+	wrong   atomic.Bool // the latest probe found another protocol
+
+	turn     chan struct{} // held during a probe; guards the rest
+	probedAt time.Time
+	fault    error
+}
+
+func newPort() *port { return &port{patience: probeAfter, turn: make(chan struct{}, 1)} }
+
+// readGreeting waits for the greeting, unless the port turns out to speak another protocol.
+func (s *session) readGreeting(ctx context.Context, stream net.Conn) error {
+	greet := func() error {
+		err := s.conn.within(s.p.cfg.CommandTimeout, func() error { return s.conn.greet(stream, s.p.cfg.Host) })
+		if err == nil || isRefusal(err) {
+			s.p.port.greeted.Store(true)
+		}
+		return err
+	}
+	if s.p.port.greeted.Load() {
+		return greet()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	closed := make(chan struct{})
+	fault := make(chan error, 1)
+	go func() { fault <- s.watchPort(ctx, closed) }()
+
+	err := greet()
+	_, garbled := errors.AsType[textproto.ProtocolError](err)
+	if garbled || s.p.port.greeted.Load() {
+		cancel()
+	}
+	close(closed)
+	if err := <-fault; err != nil {
+		return notifyq.Misconfigured(err)
+	}
+	if garbled {
+		return notifyq.Misconfigured(errNotSMTP)
+	}
+	return err
+}
+
+// watchPort probes the port once the server has been silent for long, or has closed the connection without a word. If the
+// port is wrong, it ends the wait for the greeting.
+func (s *session) watchPort(ctx context.Context, closed <-chan struct{}) error {
+	if s.p.cfg.TLS == TLSImplicit {
+		return nil
+	}
+	select {
+	case <-ctx.Done():
+	case <-closed:
+	case <-time.After(s.p.silenceAllowed(ctx)):
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	fault := s.p.portFault(ctx)
+	if fault != nil {
+		s.conn.close()
+	}
+	return fault
+}
+
+func (p *Provider) silenceAllowed(ctx context.Context) time.Duration {
+	wait := p.port.patience
+	if p.cfg.Port == DefaultPortImplicit || p.port.wrong.Load() {
+		wait = min(wait, probeSoonAfter)
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2) // leave time for the probe
+	}
+	return wait
+}
+
+// portFault returns what is wrong with a silent port, or nil. Concurrent sessions share one probe.
+func (p *Provider) portFault(ctx context.Context) error {
+	select {
+	case p.port.turn <- struct{}{}:
+	case <-ctx.Done():
+		return nil
+	}
+	defer func() { <-p.port.turn }()
+	if time.Since(p.port.probedAt) < probeValidFor {
+		return p.port.fault
+	}
+	fault := p.probe(ctx)
+	if fault != nil || ctx.Err() == nil {
+		p.port.probedAt = time.Now()
+		p.port.fault = fault
+		p.port.wrong.Store(fault != nil)
+	}
+	return fault
+}
+
+// probe starts a TLS handshake, and sends nothing else.
+func (p *Provider) probe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	socket, err := p.dial(ctx, "tcp", p.cfg.addr())
+	if err != nil {
+		return nil //nolint:nilerr // an unreachable port shows no protocol
+	}
+	defer func() { _ = socket.Close() }()
+	cfg := p.tls
+	if cfg == nil {
+		cfg = &tls.Config{ServerName: p.cfg.Host, MinVersion: tls.VersionTLS12}
+	}
+	err = tls.Client(socket, cfg).HandshakeContext(ctx)
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	network, _ := errors.AsType[*net.OpError](err)
+	alert := network != nil && network.Op == "remote error"
+	switch {
+	case err == nil, untrusted, alert:
+		return errImplicitTLS
+	case answersWith(err, "HTTP/"):
+		return errNotSMTP
+	}
+	return nil
+}
+
+// answersWith reports whether a TLS handshake failed because the server sent plain text with this prefix.
+func answersWith(err error, prefix string) bool {
+	plain, ok := errors.AsType[tls.RecordHeaderError](err)
+	return ok && strings.HasPrefix(string(plain.RecordHeader[:]), prefix)
+}

@@ -1,0 +1,169 @@
+package smtp
+
+import (
+	"fmt"
+	"hash/maphash"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/bounce"
+)
+
+// Servers refuse a client that they do not admit in reply to RCPT, in the same words as a bad address. OpenSMTPD says
+// "550 Invalid recipient" for both. Only the server's replies to other mail can tell the two apart.
+const (
+	// acceptedFor is how long an accepted message shows that the server admits this client for its domain.
+	acceptedFor = 15 * time.Minute
+	// refusedInARow is how many different addresses, refused with no message accepted in between, suggest that the server
+	// refuses this client.
+	refusedInARow = 5
+	maxDomains    = 10_000
+)
+
+// history remembers what the server has accepted and refused. It is safe for concurrent use.
+type history struct {
+	seed maphash.Seed
+
+	mu       sync.Mutex
+	accepted map[string]time.Time // by domain
+	refused  []uint64             // hashes of the addresses refused since the last accepted message
+}
+
+func newHistory() *history {
+	return &history{seed: maphash.MakeSeed(), accepted: map[string]time.Time{}}
+}
+
+func (h *history) accept(address string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.accepted) >= maxDomains {
+		clear(h.accepted)
+	}
+	h.accepted[domainOf(address)] = time.Now()
+	h.refused = h.refused[:0]
+}
+
+// refuse records a refusal that may concern the client, and reports whether it probably does.
+func (h *history) refuse(address string) (clientRefused bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	hash := maphash.String(h.seed, strings.ToLower(address))
+	if len(h.refused) < refusedInARow && !slices.Contains(h.refused, hash) {
+		h.refused = append(h.refused, hash)
+	}
+	if len(h.refused) < refusedInARow {
+		return false
+	}
+	clear(h.accepted)
+	return true
+}
+
+// admits reports whether the server has recently accepted mail for the domain of address.
+func (h *history) admits(address string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	at, found := h.accepted[domainOf(address)]
+	return found && time.Since(at) < acceptedFor
+}
+
+// forget is for a server that may have restarted with other rules.
+func (h *history) forget() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	clear(h.accepted)
+}
+
+func domainOf(address string) string {
+	return strings.ToLower(address[strings.LastIndexByte(address, '@')+1:])
+}
+
+// refusal classifies the reply that ended the session, and adds a remedy if a setting may have caused it.
+func (s *session) refusal(reply *ReplyError) error {
+	var wait time.Duration
+	if s.at.inMessage() {
+		wait = s.p.cfg.RetryDelay
+	}
+	err := classify(reply, s.at.moment(s.msg.NeedsUTF8()), wait)
+	switch {
+	case notifyq.IsMisconfigured(err):
+		return withRemedy(err, s.remedyFor(reply))
+	case !notifyq.IsPermanent(err):
+		return err
+	case s.p.cfg.Username == "" && reply.deniesAccess():
+		return s.deniedAccess(reply)
+	case notifyq.SuppressionOf(err) != "" && !reply.hasEnhancedCode():
+		return s.unknownMailbox(reply, err)
+	}
+	return err
+}
+
+// deniedAccess makes the job wait for a login. Postfix gives the same reply for a blocked address, which must not open a
+// circuit for other jobs.
+func (s *session) deniedAccess(reply *ReplyError) error {
+	err := notifyq.Misconfigured(notifyq.WithCode(withRemedy(reply, addLogin), reply.code()))
+	if s.p.history.refuse(s.msg.To.Email) {
+		return err
+	}
+	return notifyq.WithScope(err, notifyq.ScopeRecipient)
+}
+
+// unknownMailbox returns suppressing only if the server is known to admit this client. The job fails either way.
+func (s *session) unknownMailbox(reply *ReplyError, suppressing error) error {
+	to := s.msg.To.Email
+	s.p.history.refuse(to)
+	if s.p.history.admits(to) {
+		return suppressing
+	}
+	return notifyq.Permanent(notifyq.WithCode(withRemedy(reply, checkRelayRules), reply.code()))
+}
+
+const (
+	addLogin        = "the server probably requires a login: add user:password to the URL"
+	checkLogin      = "check the user name and the password, and percent-encode special characters in the URL"
+	checkRelayRules = "if the address exists, the server refuses this client: check the login and the server's relay rules"
+)
+
+// remedyFor returns the setting to change after a reply that is classified as misconfigured, or "".
+func (s *session) remedyFor(reply *ReplyError) string {
+	wantsSecurity := reply.Code == codeAuthRequired || reply.Code == codeEncryptionRequired
+	switch {
+	case wantsSecurity && s.couldStartTLS():
+		return addStartTLS
+	case s.p.cfg.Username == "" && reply.Code == codeAuthRequired:
+		return addLogin
+	case s.p.cfg.Tokens == nil && reply.Code == codeBadCredentials:
+		return checkLogin
+	}
+	return ""
+}
+
+func withRemedy(err error, remedy string) error {
+	if remedy == "" {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, remedy)
+}
+
+// deniesAccess excludes Exchange's 5.4.1, which has the same words for a mailbox that does not exist.
+func (e *ReplyError) deniesAccess() bool {
+	return e.Stage == string(stageRCPT) && e.EnhancedCode == "5.7.1" && strings.Contains(strings.ToLower(e.Text), "access denied")
+}
+
+// isUnknownMailbox reports whether a permanent refusal says that the recipient's mailbox does not exist. A reply after
+// DATA could concern a copy recipient.
+func (e *ReplyError) isUnknownMailbox() bool {
+	return e.Stage == string(stageRCPT) && e.asBounce().Hard(false)
+}
+
+// hasEnhancedCode also finds a code inside the text, as in "#5.1.0". The code 5.0.0 says no more than none.
+func (e *ReplyError) hasEnhancedCode() bool {
+	code := e.asBounce().Code()
+	return code != "" && code != "5.0.0"
+}
+
+func (e *ReplyError) asBounce() bounce.Failure {
+	return bounce.Failure{Diagnostic: e.EnhancedCode + " " + strings.ReplaceAll(e.Text, redactedAddress, "")}
+}
