@@ -99,7 +99,7 @@ const (
 	ProblemChannelFailing   ProblemCode = "channel_failing"   // most recent jobs have failed or are retrying
 	ProblemJobsHeld         ProblemCode = "jobs_held"         // a [Hold] delays some of the channel's jobs
 	ProblemFailedOver       ProblemCode = "failed_over"       // a provider is failing, and another takes its jobs
-	ProblemJobsStalled      ProblemCode = "jobs_stalled"      // claimed jobs are neither finished nor recovered
+	ProblemJobsStalled      ProblemCode = "jobs_stalled"      // calls hang, or claimed jobs are not recovered
 	ProblemJobsFailed       ProblemCode = "jobs_failed"       // requests ended with a failed or dead-lettered job in the last hour
 	ProblemRedriveFailed    ProblemCode = "redrive_failed"    // a background redrive stopped at an error
 	ProblemEndpointDisabled ProblemCode = "endpoint_disabled" // a webhook endpoint is disabled

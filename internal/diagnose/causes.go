@@ -154,9 +154,13 @@ func causesForTenant(causes []Cause) (visible []Cause) {
 }
 
 func describeDelivering(s *jobState) Cause {
+	do := "If this takes too long, check the worker's logs."
+	if s.Now.Sub(s.LockedAt) > hungAfter {
+		do = checkHungCalls
+	}
 	return Cause{
 		Text: "A worker claimed the job at " + formatTime(s.LockedAt) + " and is processing it.", Until: s.Job.LeasedUntil, By: s.Job.LockedBy,
-		Advice: Advice{Do: "If this takes too long, check the worker's logs."},
+		Advice: Advice{Do: do},
 	}
 }
 
@@ -293,15 +297,23 @@ func describeBehind(s *jobState) Cause {
 	}
 	return Cause{
 		Text:   "The job is due and queued behind " + number + " in its channel, counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",
-		Advice: Advice{Do: "If this takes too long, add workers or increase their concurrency."},
+		Advice: s.unlessHung("If this takes too long, add workers or increase their concurrency."),
 	}
 }
 
-func describeNext(*jobState) Cause {
+func describeNext(s *jobState) Cause {
 	return Cause{
 		Text:   "The job is due and first among its tenant's jobs. A worker with free capacity will claim it on the tenant's next turn.",
-		Advice: Advice{Do: "If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."},
+		Advice: s.unlessHung("If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."),
 	}
+}
+
+// unlessHung replaces the advice to add workers while calls hang, because their calls would hang too.
+func (s *jobState) unlessHung(do string) Advice {
+	if s.hung > 0 {
+		do = "Workers have been processing " + count(s.hung, "job") + " for over a minute. " + checkHungCalls
+	}
+	return Advice{Do: do}
 }
 
 // untilNextAttempt returns a cause that ends when the job is due, and completes its text with that time.

@@ -33,6 +33,7 @@ type jobState struct {
 	providers []string // that the job's tenant uses; read only if a provider has a hold
 
 	budget tenant.Delay // set only for a pending job
+	hung   int          // the channel's jobs that wait for a call; set only for a due job
 
 	// Set only for a tenant's pending job.
 	limits store.TenantLimits
@@ -92,7 +93,22 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 	if err != nil {
 		return err
 	}
+	if s.due() && !s.ForTenant {
+		if s.hung, err = r.hungJobs(ctx, job.Channel); err != nil {
+			return err
+		}
+	}
 	return r.loadLimits(ctx, s)
+}
+
+func (r Reader) hungJobs(ctx context.Context, channel string) (int, error) {
+	stalled, err := r.Store.Stalled(ctx, r.Pool, nil, hungAfter, hungAfter)
+	for _, c := range stalled {
+		if c.Channel == channel && c.Leased {
+			return c.Jobs, err
+		}
+	}
+	return 0, err
 }
 
 // loadLimits reads the budgets and tenant limits that can delay a pending job.

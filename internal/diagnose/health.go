@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	recentWindow     = time.Hour // how long failures and killed workers are reported
-	repeatedFailures = 3         // as in the NotifyqEventsFailing alert
-	manyFailures     = 10        // as in the NotifyqGivingUp alert
+	recentWindow     = time.Hour   // how long failures and killed workers are reported
+	hungAfter        = time.Minute // how long a job can be processing before it is reported
+	repeatedFailures = 3           // as in the NotifyqEventsFailing alert
+	manyFailures     = 10          // as in the NotifyqGivingUp alert
 	maxFailureGroups = 20
 	maxNamedWorkers  = 3
 	maxLimitProblems = 20
@@ -259,13 +260,19 @@ func dueText(due int) string {
 	}
 }
 
+const checkHungCalls = "The provider or a hook is probably not responding. Check the provider's address, port and status page."
+
 func (s *snapshot) stalledProblems() (all []Problem) {
 	for _, c := range s.stalled {
+		do := "Check that a worker is running, and that no open transaction locks the jobs."
+		if c.Leased {
+			do = checkHungCalls
+		}
 		all = append(all, Problem{
 			Code: ProblemJobsStalled, Level: s.lagLevel(s.now.Sub(c.Since)), Channel: c.Channel, Count: c.Jobs,
 			Since: c.Since, JobID: c.Job,
 			Text:   "Workers claimed " + count(c.Jobs, c.Channel+" job") + " but have recorded no result.",
-			Advice: Advice{Do: "Check that a worker is running, and that no open transaction locks the jobs."},
+			Advice: Advice{Do: do},
 		})
 	}
 	return all
@@ -332,7 +339,8 @@ func (s *snapshot) resultProblems() (all []Problem) {
 		failing := r.Failed + r.Retrying
 		p := Problem{
 			Code: ProblemChannelFailing, Level: LevelWarning, Channel: r.Channel, Count: failing, Advice: Advice{Do: "Check the jobs' last errors."},
-			Text: fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.", r.Channel, r.Failed, r.Retrying, r.Sent),
+			JobID: r.RetryingJob,
+			Text:  fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.", r.Channel, r.Failed, r.Retrying, r.Sent),
 		}
 		if r.Replaced > 0 {
 			p.Text += fmt.Sprintf(" Fallbacks have taken the place of %d.", r.Replaced)

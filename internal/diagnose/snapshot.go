@@ -6,6 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/base/sample"
@@ -16,9 +19,10 @@ import (
 
 // Limits on the rows that a health check reads.
 const (
-	maxFailures    = 10_000
-	maxEndpoints   = 1000
-	maxPolicyWaits = 5000 // combinations of category, cause and tenant
+	maxFailures     = 10_000
+	maxEndpoints    = 1000
+	maxPolicyWaits  = 5000 // combinations of category, cause and tenant
+	maxQuotedErrors = 10
 )
 
 // HealthParams configures [Reader.Health]. Both durations are required.
@@ -36,8 +40,36 @@ func (r Reader) Health(ctx context.Context, p HealthParams) (Health, error) {
 	if len(s.unchecked) == 0 {
 		s.upkeep, _ = r.Store.Upkeep(ctx, r.Pool, r.Tenant, keyNotice, maxKeyReminders) // reminders never change the level
 	}
-	return s.report(), err
+	h := s.report()
+	r.quoteErrors(ctx, h.Problems)
+	return h, err
 }
+
+// quoteErrors adds the example job's last error to the problems of a failing provider, because it often names the remedy.
+// A problem stays as it is if its job cannot be read.
+func (r Reader) quoteErrors(ctx context.Context, problems []Problem) {
+	var failing []*Problem
+	var ids []uuid.UUID
+	for i := range problems {
+		p := &problems[i]
+		if slices.Contains(providerProblems, p.Code) && p.JobID != uuid.Nil && len(ids) < maxQuotedErrors {
+			failing = append(failing, p)
+			ids = append(ids, p.JobID)
+		}
+	}
+	if len(ids) == 0 {
+		return
+	}
+	jobs, _ := r.Store.Jobs(ctx, r.Pool, r.Tenant, ids...)
+	for _, p := range failing {
+		i := slices.IndexFunc(jobs, func(j store.Job) bool { return j.ID == p.JobID })
+		if i >= 0 && jobs[i].LastError != "" {
+			p.Text += ` Last error: "` + errorkind.Of(jobs[i].LastError) + `".`
+		}
+	}
+}
+
+var providerProblems = []ProblemCode{ProblemCircuitOpen, ProblemJobsHeld, ProblemFailedOver, ProblemChannelFailing}
 
 // snapshot is the input to the health rules. The rules do no I/O.
 type snapshot struct {
@@ -160,7 +192,7 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 			return err
 		}},
 		{name: "leases", load: func() (err error) {
-			s.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, s.LagWarning, s.LagCritical)
+			s.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, s.LagWarning, min(hungAfter, s.LagCritical))
 			return err
 		}},
 		{name: "deliveries", load: func() (err error) {

@@ -205,10 +205,11 @@ type Stalled struct {
 	Jobs    int
 	Since   time.Time
 	Job     uuid.UUID
+	Leased  bool // a worker still holds the lease of one, so it is probably waiting for a call
 }
 
 var stalledSQL = register(`
-select q.channel, count(*), min(q.locked_at), min(q.id::text)::uuid
+select q.channel, count(*), min(q.locked_at), min(q.id::text)::uuid, bool_or(q.leased_until > statement_timestamp())
   from (select q.id, q.tenant, q.channel, q.locked_at, q.leased_until from @notification_queue q where q.status = {processing} offset 0) q
  where ($1::text is null or q.tenant = $1)
    and (q.leased_until < statement_timestamp() - $2::bigint * interval '1 microsecond'
@@ -220,7 +221,7 @@ func (s *Store) Stalled(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(stalledSQL), []any{tenant, micros(expired), micros(claimed)}, func(row pgx.CollectableRow) error {
 			var c Stalled
-			err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job))
+			err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased)
 			all = append(all, c)
 			return err
 		})
@@ -261,6 +262,7 @@ type Results struct {
 	Replaced               int // the failed jobs whose fallbacks have started
 	Unlinked               int // the sent jobs with WarningNoLink
 	Ignored, WrongCategory Warned
+	RetryingJob            uuid.UUID // the latest one, or Nil
 }
 
 // resultsSample is how many of the latest jobs Results examines.
@@ -274,16 +276,19 @@ const irrelevantFailureSQL = `(n.withdrawn is not null
 // supersededSQL is true if the fallback of job n has started.
 const supersededSQL = `(n.fallback_for is null and n.fallback_state is not distinct from 'started')`
 
-// A redriven job keeps its last error, but is not retrying until it fails again. A recipient that is not allowed says nothing
-// about the channel.
+// A redriven job keeps its last error, but is not retrying until it fails again.
+const retryingSQL = `q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)`
+
+// A recipient that is not allowed says nothing about the channel.
 var resultsSQL = `
 select n.channel, count(*) filter (where o.status = {sent}),
-       count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
+       count(*) filter (where ` + retryingSQL + `),
        count(*) filter (where o.status in ({failed}, {dead_lettered})),
        count(*) filter (where o.status in ({failed}, {dead_lettered}) and ` + supersededSQL + `),
        count(*) filter (where strpos(o.warning, '` + WarningNoLink + `') > 0),
        ` + warnedSQL(WarningIgnored) + `,
-       ` + warnedSQL(WarningCategory) + `
+       ` + warnedSQL(WarningCategory) + `,
+       coalesce(max(n.id::text collate "C") filter (where ` + retryingSQL + `), '` + uuid.Nil.String() + `')::uuid
   from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
   left join @notification_queue q on q.id = any(array[n.id])
   left join lateral (select o.status, o.reason, o.warning, o.finished_at from @notification_outcomes o where o.id = n.id offset 0) o
@@ -299,7 +304,8 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 			var r Results
 			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &r.Unlinked,
 				&r.Ignored.Jobs, (*[16]byte)(&r.Ignored.Job), &r.Ignored.Warning,
-				&r.WrongCategory.Jobs, (*[16]byte)(&r.WrongCategory.Job), &r.WrongCategory.Warning)
+				&r.WrongCategory.Jobs, (*[16]byte)(&r.WrongCategory.Job), &r.WrongCategory.Warning,
+				(*[16]byte)(&r.RetryingJob))
 			all = append(all, r)
 			return err
 		})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
@@ -112,6 +113,48 @@ func TestHealthReportsJobsThatWaitForTenantLimits(t *testing.T) {
 	require.Contains(t, problems[2].Text, "core are waiting for its rate limit")
 	require.Empty(t, b.health(b.client.ForTenant("acme"), "warning tenant_paused").Problems[0].Command)
 	b.health(b.client.ForTenant("bolt"), "warning tenant_limited")
+	b.health(b.client.ForTenant("zeta"))
+}
+
+func TestHealthAndExplainReportACallThatHangs(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	hanging := b.schedule()
+	waiting := b.schedule()
+	claimedAgo := func(d time.Duration) {
+		b.exec(`update @notification_queue set status = $2, attempt_count = 1, first_attempt_at = now(), claim_token = gen_random_uuid(),
+			locked_by = 'idle', locked_at = now() - $3::interval, leased_until = now() + interval '1 hour' where id = $1`, hanging, store.StatusProcessing, d)
+	}
+	advice := func(id uuid.UUID) string {
+		explained, err := b.client.Explain(t.Context(), id)
+		require.NoError(t, err)
+		return explained.Causes[0].Do
+	}
+	claimedAgo(0)
+	b.health(b.client)
+	require.Contains(t, advice(waiting), "another worker")
+
+	claimedAgo(61 * time.Second)
+	problem := b.health(b.client, "warning jobs_stalled").Problems[0]
+	require.Equal(t, hanging, problem.JobID)
+	for _, do := range []string{problem.Do, advice(hanging), advice(waiting)} {
+		require.Contains(t, do, "not responding")
+		require.NotContains(t, do, "another worker")
+	}
+}
+
+func TestHealthQuotesTheErrorOfRetryingJobsOnlyToTheirTenant(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	for range 3 {
+		b.schedule(ownedBy("acme"))
+	}
+	b.exec(`update @notification_queue set last_error = 'ann@example.com needs smtps://'`)
+	for _, client := range []*notifyq.Client{b.client, b.client.ForTenant("acme")} {
+		require.Contains(t, b.health(client, "warning channel_failing").Problems[0].Text, `Last error: "* needs smtps://".`)
+	}
 	b.health(b.client.ForTenant("zeta"))
 }
 
