@@ -81,6 +81,7 @@ func settingMistakes() []settingMistake {
 
 		{"ses", "availability zone", "SES_REGION=eu-central-1a", "", 0, "warning: SES_REGION looks like an availability zone"},
 		{"eu_ses", "availability zone, with a label", "EU_SES_REGION=eu-central-1a|EU_SES_URL=https://{url}", "", 1, "check EU_SES_REGION, EU_SES_URL and"},
+		{"ses", "no credentials", "AWS_ACCESS_KEY_ID=|AWS_SECRET_ACCESS_KEY=", "", 1, "set AWS_ACCESS_KEY_ID and"},
 		{"ses", "SMTP credentials", "", `403 {"__type":"InvalidSignatureException","message":"The request signature we calculated does not match."}`, 1, "check AWS_ACCESS_KEY_ID"},
 		{"ses", "swapped keys", "AWS_ACCESS_KEY_ID=canary|AWS_SECRET_ACCESS_KEY=AKIAIOSFODNN7EXAMPLE", `403 {"__type":"UnrecognizedClientException"}`, 1, "swap it with AWS_ACCESS_KEY_ID"},
 		{"ses", "sender verified in another region", "", `400 {"__type":"MessageRejected","message":"Email address is not verified."}`, 1, "verify SES_FROM in the region SES_REGION"},
@@ -102,6 +103,7 @@ func settingMistakes() []settingMistake {
 		{"vonage", "a web page", "", "200 " + webPage, 1, "VONAGE_URL must be"},
 
 		{"fcm", "google-services.json", `FCM_SERVICE_ACCOUNT={"project_info":{"project_id":"canary"}}`, "", 2, "it is an app's configuration"},
+		{"fcm", "no credentials", "FCM_SERVICE_ACCOUNT=", "", 1, "set FCM_SERVICE_ACCOUNT to"},
 		{"fcm", "legacy server key", "FCM_SERVICE_ACCOUNT=AAAAcanary:APA91b", "", 2, "generate a private key"},
 		{"fcm", "app ID as the project", "FCM_PROJECT_ID=1:1234:android:ab12", `403 {"error":{"status":"PERMISSION_DENIED"}}`, 1, "warning: FCM_PROJECT_ID is an app ID"},
 		{"fcm", "another project's account", "", `403 {"error":{"details":[{"errorCode":"SENDER_ID_MISMATCH"}]}}`, 1, "FCM_SERVICE_ACCOUNT and FCM_PROJECT_ID must"},

@@ -93,6 +93,8 @@ type remedy struct {
 	permanent bool
 }
 
+var noAWSKeys = remedy{codes: noCode, text: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the worker a profile or a role"}
+
 var awsKeys = remedy{
 	codes: "IncompleteSignature IncompleteSignatureException InvalidSignatureException SignatureDoesNotMatch InvalidClientTokenId " +
 		"UnrecognizedClientException ExpiredToken ExpiredTokenException InvalidToken",
@@ -126,13 +128,13 @@ var remedies = map[string][]remedy{
 		{text: "check MAILGUN_FROM, and that MAILGUN_DOMAIN is verified; a sandbox domain sends only to its authorized recipients"},
 	},
 	"ses": {
-		awsKeys,
+		noAWSKeys, awsKeys,
 		{codes: "MessageRejected MailFromDomainNotVerifiedException", text: "verify SES_FROM in the region SES_REGION; in the sandbox, verify the recipient too"},
 		{codes: "NotFoundException BadRequestException ConfigurationSetDoesNotExist", text: "SES_CONFIGURATION_SET and any template must exist in the region SES_REGION"},
 		{text: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role must allow ses:SendEmail and ses:SendRawEmail"},
 	},
 	"sns": {
-		awsKeys,
+		noAWSKeys, awsKeys,
 		{codes: "InvalidParameter UserError", text: "SNS_FROM must be one of the account's numbers or sender IDs in the region SNS_REGION"},
 		{text: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role must allow sns:Publish"},
 	},
@@ -155,7 +157,8 @@ var remedies = map[string][]remedy{
 			codes: "PERMISSION_DENIED SERVICE_DISABLED CONSUMER_INVALID RESOURCE_PROJECT_INVALID",
 			text:  "check FCM_PROJECT_ID, enable the Firebase Cloud Messaging API in that project, and allow FCM_SERVICE_ACCOUNT to use it",
 		},
-		{text: "set FCM_SERVICE_ACCOUNT to a service account's key file whose key has not been deleted, and check the clock"},
+		{codes: noCode, text: "set FCM_SERVICE_ACCOUNT to a service account's key file, and check that the worker can reach Google"},
+		{text: "FCM_SERVICE_ACCOUNT must have a key that has not been deleted; also check the clock"},
 	},
 	"apns": {
 		{
@@ -183,6 +186,17 @@ var remedies = map[string][]remedy{
 // noCode stands for an error without a code in remedy.codes.
 const noCode = "-"
 
+func (r remedy) fits(err error) bool {
+	switch {
+	case r.codes != "" && !slices.Contains(strings.Fields(r.codes), cmp.Or(notifyq.CodeOf(err), noCode)):
+		return false
+	case r.permanent:
+		return notifyq.IsPermanent(err)
+	default: // outside a cloud, missing credentials look like an unreachable metadata service
+		return notifyq.IsMisconfigured(err) || r.codes == noCode && notifyq.IsUnavailable(err)
+	}
+}
+
 // inURL has the settings that are part of a provider's URL, besides its URL setting.
 var inURL = Values{"ses": "SES_REGION", "sns": "SNS_REGION", "twilio": "TWILIO_ACCOUNT_SID", "fcm": "FCM_PROJECT_ID"}
 
@@ -201,8 +215,7 @@ func Remedy(provider string, err error) string {
 		return labelled(provider, "check "+names+" and the network; a proxy needs PROVIDER_PROXY_URL, and a private CA needs SSL_CERT_FILE")
 	}
 	for _, r := range remedies[kind] {
-		ofClass := r.permanent && notifyq.IsPermanent(err) || !r.permanent && notifyq.IsMisconfigured(err) && endpoint == nil
-		if ofClass && (r.codes == "" || slices.Contains(strings.Fields(r.codes), cmp.Or(code, noCode))) {
+		if r.fits(err) && (endpoint == nil || r.permanent) {
 			return labelled(provider, r.text)
 		}
 	}

@@ -1,10 +1,13 @@
 package vendors
 
 import (
+	"errors"
 	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
 )
 
 // Examples are printed, and fill in the other settings while one is validated.
@@ -36,4 +39,27 @@ func TestAWSCredentialsIncludeSessionToken(t *testing.T) {
 	id, secret, session, err := Values{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_SESSION_TOKEN": "c"}.amazon()(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, [3]string{"a", "b", "c"}, [3]string{id, secret, session})
+}
+
+func TestAdviceNamesOnlyExistingSettings(t *testing.T) {
+	t.Parallel()
+	for _, v := range All() {
+		var names []string
+		advice := ""
+		for _, s := range v.Settings {
+			names = append(names, s.Name)
+		}
+		require.NotEmpty(t, remedies[v.Name], v.Name)
+		for _, r := range remedies[v.Name] {
+			advice += r.text + " "
+		}
+		require.Subset(t, append(names, "PUBLIC_URL"), regexp.MustCompile(`[A-Z]+(_[A-Z]+)+`).FindAllString(advice, -1))
+	}
+}
+
+func TestUnreachableCredentialsHaveARemedy(t *testing.T) {
+	t.Parallel()
+	err := notifyq.Unavailable(errors.New("timeout"))
+	require.Contains(t, Remedy("eu_sns", err), "set EU_AWS_ACCESS_KEY_ID")
+	require.Empty(t, Remedy("smtp", err))
 }
