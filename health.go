@@ -92,7 +92,7 @@ const (
 	ProblemWritesBlocked    ProblemCode = "writes_blocked"    // a table is locked, or the database is read-only
 	ProblemNoWorker         ProblemCode = "no_worker"         // no worker is running for Channel, or at all
 	ProblemWorkersOffline   ProblemCode = "workers_offline"   // workers were killed or are frozen
-	ProblemWorkersOutdated  ProblemCode = "workers_outdated"  // workers of an earlier release ignore a feature that is in use
+	ProblemWorkersOutdated  ProblemCode = "workers_outdated"  // not reported by this version
 	ProblemChannelPaused    ProblemCode = "channel_paused"    // an operator paused the channel
 	ProblemCircuitOpen      ProblemCode = "circuit_open"      // a circuit is open, and nothing on the channel succeeds
 	ProblemChannelLagging   ProblemCode = "channel_lagging"   // due jobs are not claimed in time

@@ -11,7 +11,6 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/shell"
-	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
@@ -105,49 +104,7 @@ func (s *snapshot) workerProblems() (all []Problem) {
 	if len(killed) > 0 {
 		all = append(all, offlineProblem(killed, "went offline unexpectedly", "Check the worker logs."))
 	}
-	return slices.Concat(all, s.outdatedProblems(), s.settingProblems())
-}
-
-// outdatedProblems reports each feature in use that a running worker ignores.
-func (s *snapshot) outdatedProblems() (all []Problem) {
-	inUse := s.rules
-	for _, p := range s.processes {
-		for _, v := range p.Settings {
-			if len(v.Fingerprints) > 0 && (v.Key == allowlist.Key || v.Field == allowlist.ChannelField) {
-				inUse |= store.RuleAllowlists
-			}
-		}
-	}
-	for _, feature := range []struct {
-		rule store.Rules
-		name string
-	}{
-		{store.RuleSuppressions, "Suppressions"},
-		{store.RuleTenantLimits, "Tenant limits"},
-		{store.RuleWebhookEndpoints, "Tenants' webhook endpoints"},
-		{store.RuleSenders, "Tenants' stored senders"},
-		{store.RuleBudgets, "Channel budgets"},
-		{store.RuleExpiry, "Policies' expiry times"},
-		{store.RuleAllowlists, "Lists of allowed recipients"},
-	} {
-		if names := s.workersWithout(feature.rule); inUse.Has(feature.rule) && len(names) > 0 {
-			all = append(all, Problem{
-				Code: ProblemWorkersOutdated, Level: LevelWarning, Count: len(names), Advice: Advice{Do: "Upgrade or stop these workers."},
-				Text: feature.name + " are ignored by " + count(len(names), "worker") + " of an earlier release: " + workerNames(names) + ".",
-			})
-		}
-	}
-	return all
-}
-
-// workersWithout names the running workers that do not know a rule.
-func (s *snapshot) workersWithout(rule store.Rules) (names []string) {
-	for i := range s.workers {
-		if w := &s.workers[i]; w.Alive && !w.KnownRules.Has(rule) {
-			names = append(names, w.Name)
-		}
-	}
-	return names
+	return append(all, s.settingProblems()...)
 }
 
 func offlineProblem(workers []*store.KnownWorker, what, advice string) Problem {

@@ -132,10 +132,6 @@ var problemCases = map[ProblemCode]struct {
 		},
 		LevelWarning, operatorOnly, "1 worker went offline unexpectedly: w2.", "",
 	},
-	ProblemWorkersOutdated: {
-		func(s *snapshot) { s.rules = store.RuleSuppressions },
-		LevelWarning, operatorOnly, "Suppressions are ignored by 1 worker of an earlier release: secret-worker.", "",
-	},
 	ProblemSettingsDiffer: {
 		func(s *snapshot) {
 			key := registration.Key{Name: "WEBHOOK_URL"}
@@ -156,7 +152,6 @@ var problemCases = map[ProblemCode]struct {
 	ProblemWebhooksHeld: {
 		func(s *snapshot) {
 			s.outbox.DeliveryLag, s.processes = time.Hour, []store.Process{process("w1", registration.New(allowlist.Key, "a"))}
-			s.workers[0].KnownRules = store.RuleAllowlists
 		},
 		LevelWarning, operatorOnly,
 		"Deliveries to tenants' webhook endpoints are held back, because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).", "",
@@ -211,7 +206,8 @@ var problemCases = map[ProblemCode]struct {
 func TestEveryProblemForOperatorsAndTenants(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, LevelOK, healthyQueue().report().Level)
-	require.ElementsMatch(t, slices.Collect(maps.Keys(problemTable)), slices.Collect(maps.Keys(problemCases)))
+	unused := []ProblemCode{ProblemWorkersOutdated}
+	require.ElementsMatch(t, slices.Collect(maps.Keys(problemTable)), slices.AppendSeq(unused, maps.Keys(problemCases)))
 	for code, c := range problemCases {
 		t.Run(string(code), func(t *testing.T) {
 			t.Parallel()
@@ -239,15 +235,6 @@ func TestEveryProblemForOperatorsAndTenants(t *testing.T) {
 			require.Equal(t, p.Advice, own[0].Advice)
 			require.NotContains(t, strings.NewReplacer(string(ProblemSecretUnreadable), "", "its secret", "").Replace(fmt.Sprint(own)), "secret")
 		})
-	}
-}
-
-func TestAnEarlierWorkerBesideAListIsReported(t *testing.T) {
-	t.Parallel()
-	for _, key := range []registration.Key{allowlist.Key, {Name: allowlist.Variable("SMS"), Field: allowlist.ChannelField, Channel: "SMS"}} {
-		s := healthyQueue()
-		s.processes = []store.Process{process("w1", registration.New(key, "a"))}
-		require.Contains(t, fmt.Sprint(s.report().Problems), "Lists of allowed recipients are ignored by 1 worker", key.Name)
 	}
 }
 

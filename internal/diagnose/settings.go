@@ -70,8 +70,8 @@ func (s *snapshot) missingKey(values []registered) string {
 	holders := slices.DeleteFunc(slices.Clone(values), func(v registered) bool { return len(v.fingerprints) == 0 })
 	readers := slices.DeleteFunc(slices.Clone(holders), notWorker)
 	apiHasKeys := slices.ContainsFunc(holders, func(v registered) bool { return v.Role == store.RoleAPI })
-	oldWorker := slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Settings == nil }) // it may have them
-	if len(readers) == 0 && apiHasKeys && !oldWorker {
+	unknown := slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Settings == nil }) // it may have them
+	if len(readers) == 0 && apiHasKeys && !unknown {
 		readers = slices.DeleteFunc(slices.Clone(values), notWorker)
 	}
 	for _, h := range holders {

@@ -21,10 +21,10 @@ func TestSettingsAreComparedByTheirRule(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		rule      registration.Rule
-		processes string // NAME=VALUE,VALUE; a name alone is a worker of an earlier release
+		processes string // NAME=VALUE,VALUE; a name alone is a worker whose settings cannot be read
 		want      string
 	}{
-		{registration.Equal, "w1=a w2=a old", ""},
+		{registration.Equal, "w1=a w2=a other", ""},
 		{registration.Equal, "w1=a w2=b w3=b w4=", "one value on worker w2, worker w3; another on worker w1; not set on worker w4"},
 		{registration.Overlap, "w1=old w2=new,old", ""},
 		{registration.Overlap, "w1=new,old w2=new", ""},
@@ -33,7 +33,7 @@ func TestSettingsAreComparedByTheirRule(t *testing.T) {
 		{registration.Keyring, "api=new,old w1=old,new w2=new,old", ""},
 		{registration.Keyring, "api=new w1=new,old w2=new w3=", ""},
 		{registration.Keyring, "api= w1=old", ""},
-		{registration.Keyring, "api=old w1= old", ""},
+		{registration.Keyring, "api=old w1= other", ""},
 		{registration.Keyring, "api=old w1=", "worker w1 cannot decrypt the webhook secrets from API a"},
 		{registration.Keyring, "api=new,old w1=old w2=old,new", "worker w1 cannot decrypt the webhook secrets from API a"},
 		{registration.Keyring, "w1=old w2=new,old", "worker w1 cannot decrypt the webhook secrets from worker w2"},

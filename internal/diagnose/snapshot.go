@@ -82,7 +82,6 @@ type snapshot struct {
 	upkeep    store.Upkeep
 	database  store.Writability
 	workers   []store.KnownWorker
-	rules     store.Rules
 	holds     []store.HoldRow
 	failures  []store.FailureRow
 	redrives  []store.Redrive
@@ -226,9 +225,6 @@ func (r Reader) oversizedJobs(ctx context.Context, channels []Channel) ([]store.
 
 func (r Reader) checkWorkers(ctx context.Context, s *snapshot) (err error) {
 	if s.workers, err = r.Store.Workers(ctx, r.Pool); err == nil && r.Tenant == nil {
-		s.rules, err = r.Store.Rules(ctx, r.Pool)
-	}
-	if err == nil && r.Tenant == nil {
 		s.processes, err = r.Store.Processes(ctx, r.Pool)
 	}
 	if s.Own != nil {

@@ -24,7 +24,7 @@ const (
 type Process struct {
 	ID         uuid.UUID // unique to each run
 	Role, Name string
-	Settings   []registration.Setting // nil for a worker of an earlier release
+	Settings   []registration.Setting // nil if this release cannot read them
 }
 
 // ProcessInterval is how often an API or a standalone relay renews its row. processTTL is how long the row then counts.

@@ -14,22 +14,14 @@ import (
 // snapshot, so an unused rule costs no round trip, and a new one applies to the next job.
 type Rules int16
 
-// The rules. Each has a term in rulesSQL, unless it only describes workers.
+// The rules. Each has a term in rulesSQL.
 const (
-	RuleSuppressions Rules = 1 << iota
-	RuleTenantLimits
-	RuleWebhookEndpoints
-	// RuleRequests only describes workers. The health report of 0.4.0 warns about a worker that lacks it.
-	RuleRequests
-	RuleSenders
-	RuleOptOuts // of users
-	RuleBudgets
-	// RuleExpiry is reported only by Store.Rules, because workers find it in a job's policy.
-	RuleExpiry
-	// RuleAllowlists only describes workers.
-	RuleAllowlists
-
-	allRules Rules = 1<<iota - 1
+	RuleSuppressions     Rules = 1
+	RuleTenantLimits     Rules = 2
+	RuleWebhookEndpoints Rules = 4
+	RuleSenders          Rules = 16
+	RuleOptOuts          Rules = 32 // of users
+	RuleBudgets          Rules = 64
 )
 
 // rulesSQL is evaluated once per statement, and is NULL if no rule is in use. ORDER BY selects an index in plans that are
@@ -42,7 +34,7 @@ const rulesSQL = `(select nullif(0
     + coalesce((select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1), 0)
     , 0))`
 
-var readRulesSQL = register(`select coalesce(` + rulesSQL + `, 0) + 128 * ` + anyExpireAfterSQL + `::int`)
+var readRulesSQL = register(`select coalesce(` + rulesSQL + `, 0)`)
 
 // Has reports whether r includes rule.
 func (r Rules) Has(rule Rules) bool { return r&rule != 0 }

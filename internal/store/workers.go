@@ -42,6 +42,9 @@ const (
 // offlineRetention is how long an offline worker stays listed.
 const offlineRetention = `interval '1 day'`
 
+// knownRules fills the low bits of known_rules. The health report of 0.5.0 calls a worker outdated if it lacks them.
+const knownRules int16 = 1<<9 - 1
+
 var writeWorkerSQL = register(`
 insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings)
 select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[], $11::smallint,
@@ -63,7 +66,7 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
 	return pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
 		b.Queue(s.sql(writeWorkerSQL), pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
-			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), int16(allRules)|int16(w.Hooks)<<hooksShift,
+			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), knownRules|int16(w.Hooks)<<hooksShift,
 			settingsJSON(w.Settings))
 	})
 }
@@ -159,7 +162,6 @@ type KnownWorker struct {
 	Alive, Connected  bool
 	StartedAt, SeenAt time.Time
 	GoneAt            time.Time // when a sweep marked it offline
-	KnownRules        Rules     // the rules that its release applies
 }
 
 // OfflineSince returns when the worker went offline, or zero if it is alive or the time is unknown.
@@ -200,9 +202,10 @@ func scanWorker(row pgx.CollectableRow) (w KnownWorker, err error) {
 	var left []string
 	var ends []pgtype.Timestamptz
 	var jobs []pgtype.UUID
+	var rules Rules
 	err = row.Scan((*[16]byte)(&w.ID), &w.Name, &w.Version, &w.Draining, &w.Channels, timeScanner{&w.StartedAt}, &w.Alive, timeScanner{&w.GoneAt},
-		&left, &ends, &jobs, &w.Connected, &w.Beats, timeScanner{&w.SeenAt}, &w.KnownRules)
-	w.Hooks = Hooks(w.KnownRules >> hooksShift) //nolint:gosec // three bits
+		&left, &ends, &jobs, &w.Connected, &w.Beats, timeScanner{&w.SeenAt}, &rules)
+	w.Hooks = Hooks(rules >> hooksShift) //nolint:gosec // three bits
 	for i := range left {
 		l := OpenCircuit{Channel: left[i], Job: jobs[i].Bytes}
 		_ = timeScanner{&l.Until}.ScanTimestamptz(ends[i])

@@ -50,7 +50,6 @@ func TestHealthIsNeverOKWhileADueJobIsStuck(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.idleWorker()
-	b.exec(`update @workers set known_rules = $1`, int16(store.RuleTenantLimits))
 	tenants := []string{"", "acme", "zeta"}
 	var jobs []notifyq.Job
 	for _, tenant := range tenants {
@@ -94,7 +93,6 @@ func TestHealthReportsJobsThatWaitForTenantLimits(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	b.idleWorker()
-	b.exec(`update @workers set known_rules = $1`, int16(store.RuleTenantLimits))
 	b.limitTenant("acme", notifyq.TenantLimits{Paused: true})
 	b.limitTenant("bolt", notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{"EMAIL": {Monthly: 1}}})
 	b.limitTenant("core", notifyq.TenantLimits{RatePerSecond: 0.001})
@@ -299,23 +297,6 @@ func TestHealthDatesFrozenAndKilledWorkers(t *testing.T) {
 		require.Equal(t, known, !b.workers(offline).GoneAt.IsZero(), "previous sweep %s ago", previous)
 		b.health(b.client, "warning workers_offline")
 	}
-}
-
-func TestHealthNamesWorkersThatIgnoreSuppressions(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	b.exec(`insert into @workers (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for)
-		values (gen_random_uuid(), 1, true, false, 'old', '', '{EMAIL}', '{}', '{}', '{}')`)
-	require.NoError(t, b.store.WriteWorker(t.Context(), b.Pool, &store.WorkerRow{ID: [16]byte{1}, Beats: true, Name: "new", Channels: []string{"EMAIL"}}))
-	b.health(b.client)
-
-	b.addSuppression(notifyq.Suppression{Channel: "EMAIL", Address: "ann@example.test"})
-	p := b.health(b.client, "warning workers_outdated").Problems[0]
-	require.Equal(t, "Suppressions are ignored by 1 worker of an earlier release: old.", p.Text)
-	b.health(b.client.ForTenant("acme"))
-
-	b.exec(`update @workers set seen_at = now() - interval '1 hour' where name = 'old'`)
-	b.health(b.client, "warning workers_offline")
 }
 
 func TestIdleWorkerSendsHeartbeatsWithoutWriting(t *testing.T) {

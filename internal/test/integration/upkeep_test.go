@@ -113,24 +113,3 @@ func TestAuditRetentionNeedsItsGrantAndKeepsWhatIsStillRead(t *testing.T) {
 	require.NoError(t, <-done)
 	require.Equal(t, []string{"paused", "declared", "paced", "recent"}, one[[]string](b, `select array_agg(reason order by id) from @operations`))
 }
-
-func TestHealthNamesWorkersThatIgnoreASafeguard(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	b.idleWorker()
-	b.exec(`update @workers set settings = '[]', known_rules = 31`) // as 0.4.0 registers
-	b.health(b.client)
-
-	const outdated = "warning workers_outdated"
-	b.setBudget(notifyq.ChannelEmail, 10, 0)
-	b.health(b.client, outdated)
-	require.NoError(t, b.client.Policies().Set(t.Context(), "login", notifyq.Policy{ExpireAfter: time.Hour}, notifyq.Operation{Actor: "ann"}))
-	b.health(b.client, outdated, outdated)
-	cfg := b.config(accepting())
-	cfg.AllowedRecipients = []string{"@shop.example"}
-	b.start(cfg)
-	require.Eventually(t, func() bool { return one[int](b, `select count(*) from @workers`) == 2 }, patience, 10*time.Millisecond)
-	for _, p := range b.health(b.client, outdated, outdated, outdated).Problems {
-		require.Contains(t, p.Text, "by 1 worker of an earlier release: idle.")
-	}
-}
