@@ -13,11 +13,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"os"
 	"path"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"time"
 
@@ -31,6 +33,10 @@ const (
 	mavenCentral    = "https://repo1.maven.org/maven2"
 	downloadTimeout = 10 * time.Minute
 	maxDownloadSize = 256 << 20
+
+	// Maven Central answers 429 to shared addresses, such as those of CI runners.
+	downloadAttempts = 5
+	maxRetryAfter    = time.Minute
 )
 
 // Environment variables that control the download.
@@ -47,6 +53,7 @@ type download struct {
 	repository string
 	cache      string
 	progress   io.Writer
+	after      func(time.Duration) <-chan time.Time // time.After
 }
 
 // downloadBinaries returns the directory with the downloaded binaries, as configured by the environment.
@@ -55,7 +62,7 @@ func downloadBinaries(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w; set %s to a directory", err, cacheVariable)
 	}
-	d := download{repository: cmp.Or(os.Getenv(mirrorVariable), mavenCentral), cache: cache, progress: os.Stderr}
+	d := download{repository: cmp.Or(os.Getenv(mirrorVariable), mavenCentral), cache: cache, progress: os.Stderr, after: time.After}
 	return d.binaries(ctx)
 }
 
@@ -100,7 +107,7 @@ func (d download) binaries(ctx context.Context) (string, error) {
 
 // install creates the directory server with a rename, so that no process ever sees an incomplete one.
 func (d download) install(ctx context.Context, server string) (err error) {
-	jar, err := fetchVerified(ctx, strings.TrimSuffix(d.repository, "/")+artifactPath())
+	jar, err := d.fetchVerified(ctx, strings.TrimSuffix(d.repository, "/")+artifactPath())
 	if err != nil {
 		return fmt.Errorf("%w; check the network, or set %s to a mirror of Maven Central", err, mirrorVariable)
 	}
@@ -140,16 +147,16 @@ func artifactPlatform(goos, goarch string) string {
 
 // fetchVerified returns a file that matches its published checksum. Maven repositories must publish SHA-1, and may
 // publish SHA-256. The checksum detects damage; only TLS authenticates the repository.
-func fetchVerified(ctx context.Context, url string) ([]byte, error) {
-	file, err := fetch(ctx, url)
+func (d download) fetchVerified(ctx context.Context, url string) ([]byte, error) {
+	file, err := d.fetch(ctx, url)
 	if err != nil {
 		return nil, err
 	}
 	sum := sha256.New()
-	published, err := fetch(ctx, url+".sha256")
+	published, err := d.fetch(ctx, url+".sha256")
 	if errors.Is(err, errNotFound) {
 		sum = sha1.New()
-		published, err = fetch(ctx, url+".sha1")
+		published, err = d.fetch(ctx, url+".sha1")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("get the checksum: %w", err)
@@ -161,26 +168,77 @@ func fetchVerified(ctx context.Context, url string) ([]byte, error) {
 	return file, nil
 }
 
-func fetch(ctx context.Context, url string) ([]byte, error) {
+// temporaryError is a failure that another attempt may not have.
+type temporaryError struct {
+	error
+	retryAfter time.Duration
+}
+
+func (e temporaryError) Unwrap() error { return e.error }
+
+// fetch tries again after a temporary failure, with exponential backoff.
+func (d download) fetch(ctx context.Context, url string) ([]byte, error) {
+	for attempt := 1; ; attempt++ {
+		file, err := fetchOnce(ctx, url)
+		temporary, ok := errors.AsType[temporaryError](err)
+		if !ok || attempt == downloadAttempts || ctx.Err() != nil {
+			return file, err
+		}
+		wait := min(max(time.Second<<(attempt-1), temporary.retryAfter), maxRetryAfter)
+		fmt.Fprintf(d.progress, "%v; trying again in %v ...\n", err, wait)
+		select {
+		case <-d.after(wait):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: %w", err, ctx.Err())
+		}
+	}
+}
+
+func fetchOnce(ctx context.Context, url string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, errors.New("the repository's address is not a URL") // err could contain a password
 	}
 	request.Close = true // an idle connection would look like a goroutine leak in tests
 	response, err := http.DefaultClient.Do(request)
-	if err != nil {
+	if isBrokenConnection(err) {
+		return nil, temporaryError{error: err}
+	} else if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
-	switch response.StatusCode {
-	case http.StatusOK:
-		return io.ReadAll(io.LimitReader(response.Body, maxDownloadSize)) // a truncated archive fails its checksum
-	case http.StatusNotFound:
+	switch status := response.StatusCode; {
+	case status == http.StatusOK:
+		file, broken := io.ReadAll(io.LimitReader(response.Body, maxDownloadSize)) // a larger archive fails its checksum
+		if broken == nil {
+			return file, nil
+		}
+		err = temporaryError{error: broken}
+	case status == http.StatusNotFound:
 		err = errNotFound
+	case status == http.StatusTooManyRequests || status >= http.StatusInternalServerError:
+		err = temporaryError{errors.New(response.Status), retryAfter(response.Header.Get("Retry-After"))}
 	default:
 		err = errors.New(response.Status)
 	}
 	return nil, fmt.Errorf("get %s: %w", request.URL.Redacted(), err)
+}
+
+// isBrokenConnection is false if no connection was made, so that a machine without a network fails at once.
+func isBrokenConnection(err error) bool {
+	if failed, ok := errors.AsType[*net.OpError](err); ok {
+		return failed.Op == "read" || failed.Op == "write"
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// retryAfter reads a number of seconds or a date. It returns 0 for anything else.
+func retryAfter(header string) time.Duration {
+	if at, err := http.ParseTime(header); err == nil {
+		return time.Until(at).Round(time.Second)
+	}
+	seconds, _ := strconv.ParseUint(header, 10, 32)
+	return time.Duration(seconds) * time.Second
 }
 
 // unpack extracts the compressed tar file in a JAR to the new directory dir.

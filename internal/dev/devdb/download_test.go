@@ -9,14 +9,18 @@ import (
 	_ "embed"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -32,6 +36,7 @@ type mirror struct {
 	*httptest.Server
 	files     map[string][]byte // by what follows the archive's path
 	downloads atomic.Int64
+	failures  map[string]chan http.HandlerFunc // each answers one request for that file
 }
 
 func newMirror(t *testing.T, txz []byte) *mirror {
@@ -58,6 +63,12 @@ func (m *mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if suffix == "" {
 		m.downloads.Add(1)
 	}
+	select {
+	case fail := <-m.failures[suffix]:
+		fail(w, r)
+		return
+	default:
+	}
 	if file, ok := m.files[suffix]; ok {
 		_, _ = w.Write(file)
 		return
@@ -65,8 +76,31 @@ func (m *mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.NotFound(w, r)
 }
 
+// failFirst must be called before the first request.
+func (m *mirror) failFirst(suffix string, failures ...http.HandlerFunc) {
+	queue := make(chan http.HandlerFunc, len(failures))
+	for _, fail := range failures {
+		queue <- fail
+	}
+	m.failures = map[string]chan http.HandlerFunc{suffix: queue}
+}
+
+func answer(status int, retryAfter string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Retry-After", retryAfter)
+		w.WriteHeader(status)
+	}
+}
+
+// downloadFrom returns a download that must not try again.
 func downloadFrom(t *testing.T, url string) download {
-	return download{repository: url, cache: filepath.Join(t.TempDir(), "new", "cache"), progress: io.Discard}
+	return download{
+		repository: url, cache: filepath.Join(t.TempDir(), "new", "cache"), progress: io.Discard,
+		after: func(time.Duration) <-chan time.Time {
+			t.Error("the download tries again")
+			return time.After(0)
+		},
+	}
 }
 
 func TestConcurrentCallersShareOneDownload(t *testing.T) {
@@ -118,6 +152,73 @@ func TestFailedDownloadIsExplainedAndLeavesNothing(t *testing.T) {
 		require.NotContains(t, err.Error(), "canary")
 		require.Empty(t, entries(t, d.cache), want)
 	}
+}
+
+func TestDownloadTriesAgainAfterATemporaryFailure(t *testing.T) {
+	t.Parallel()
+	hangUp := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	truncate := func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "100")
+		_, _ = w.Write([]byte("PK"))
+	}
+	nextYear := time.Now().AddDate(1, 0, 0).UTC().Format(http.TimeFormat)
+	for name, c := range map[string]struct {
+		file     string
+		failures []http.HandlerFunc
+		waits    string
+		err      string
+	}{
+		"429":                {"", []http.HandlerFunc{answer(429, "")}, "[1s]", ""},
+		"the checksum":       {".sha256", []http.HandlerFunc{answer(429, "7"), answer(502, "soon")}, "[7s 2s]", ""},
+		"broken connections": {"", []http.HandlerFunc{hangUp, truncate}, "[1s 2s]", ""},
+		"long Retry-After":   {"", []http.HandlerFunc{answer(503, "99999999999"), answer(429, nextYear)}, "[1m0s 1m0s]", ""},
+		"an outage":          {"", slices.Repeat([]http.HandlerFunc{answer(503, "")}, 5), "[1s 2s 4s 8s]", "503 Service Unavailable"},
+		"403":                {"", []http.HandlerFunc{answer(403, "1")}, "[]", "403 Forbidden"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newMirror(t, stubServer)
+			m.failFirst(c.file, c.failures...)
+			var progress strings.Builder
+			var waits []time.Duration
+			d := downloadFrom(t, strings.Replace(m.URL, "//", "//user:canary@", 1))
+			d.progress, d.after = &progress, func(wait time.Duration) <-chan time.Time {
+				assert.True(t, strings.HasSuffix(progress.String(), fmt.Sprintf("; trying again in %v ...\n", wait)), progress.String())
+				waits = append(waits, wait)
+				return time.After(0)
+			}
+			_, err := d.binaries(t.Context())
+			if c.err == "" {
+				require.NoError(t, err)
+			} else {
+				require.ErrorContains(t, err, c.err)
+			}
+			require.Equal(t, c.waits, fmt.Sprint(waits))
+			require.NotContains(t, progress.String(), "canary")
+		})
+	}
+}
+
+func TestAnUnknownHostIsNotABrokenConnection(t *testing.T) {
+	t.Parallel()
+	require.False(t, isBrokenConnection(&net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}}))
+	require.True(t, isBrokenConnection(&net.OpError{Op: "read", Err: syscall.ECONNRESET}))
+}
+
+func TestCtrlCInterruptsTheWaitForAnotherAttempt(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	m := newMirror(t, stubServer)
+	m.failFirst("", answer(429, "60"))
+	d := downloadFrom(t, m.URL)
+	d.after = func(time.Duration) <-chan time.Time {
+		cancel()
+		return nil
+	}
+	_, err := d.binaries(ctx)
+	require.ErrorIs(t, err, context.Canceled)
+	require.EqualValues(t, 1, m.downloads.Load())
 }
 
 func TestCtrlCInterruptsDownload(t *testing.T) {
