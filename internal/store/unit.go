@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"time"
 
@@ -204,11 +206,23 @@ func prepareQueries(ctx context.Context, conn *pgx.Conn, queries []deferred) err
 			delete(valid, d.sql)
 		}
 		if _, err := conn.Prepare(ctx, d.sql, d.sql); err != nil {
+			if Code(err) != "" {
+				closeFailedStatement(ctx, conn, d.sql)
+			}
 			return err
 		}
 		valid[d.sql] = true
 	}
 	return nil
+}
+
+// closeFailedStatement frees the name that pgx gave to sql. PgBouncer keeps the name of a statement that the server refused, and
+// disconnects a client that uses it again. Closing works in an aborted transaction.
+func closeFailedStatement(ctx context.Context, conn *pgx.Conn, sql string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
+	defer cancel()
+	digest := sha256.Sum256([]byte(sql))
+	_ = conn.PgConn().Deallocate(ctx, "stmt_"+hex.EncodeToString(digest[:24])) // the caller returns the earlier error
 }
 
 func (u *Unit) execute(ctx context.Context, all []deferred) (err error) {

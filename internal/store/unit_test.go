@@ -1,14 +1,17 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 )
@@ -58,6 +61,45 @@ func TestAUnitSurvivesAFailureWhateverPgxHasCached(t *testing.T) {
 				_ = call() // a prepared statement fails once after its result has changed
 				require.NoError(t, call())
 			})
+		}
+	}
+}
+
+// PgBouncer disconnects a client that parses a statement under a name that it has not closed, even if the first attempt failed.
+func TestAUnitClosesAStatementThatItFailedToPrepare(t *testing.T) {
+	t.Parallel()
+	b, ctx := newTestStore(t), t.Context()
+	var sent bytes.Buffer
+	cfg := b.Pool.Config().ConnConfig
+	cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
+		return pgproto3.NewFrontend(r, io.MultiWriter(w, &sent))
+	}
+	conn, err := pgx.ConnectConfig(ctx, cfg)
+	require.NoError(t, err)
+	defer func() { _ = conn.Close(ctx) }()
+	tx, err := conn.Begin(ctx)
+	require.NoError(t, err)
+	call := func() error {
+		return Atomically(ctx, tx, nil, func(u *Unit) error { return u.query(ctx, `select * from probe`, nil, nil) })
+	}
+	sent.Reset()
+	require.Equal(t, "42P01", Code(call()))
+	_, err = tx.Exec(ctx, `create temporary table probe ()`)
+	require.NoError(t, err)
+	require.NoError(t, call())
+
+	inUse, attempts := map[string]bool{}, 0
+	for messages := pgproto3.NewBackend(&sent, io.Discard); attempts < 2; {
+		message, err := messages.Receive()
+		require.NoError(t, err)
+		switch m := message.(type) {
+		case *pgproto3.Close:
+			delete(inUse, m.Name)
+		case *pgproto3.Parse:
+			if strings.Contains(m.Query, "from probe") {
+				require.False(t, inUse[m.Name], "the name is still in use")
+				inUse[m.Name], attempts = true, attempts+1
+			}
 		}
 	}
 }
