@@ -80,9 +80,13 @@ func FuzzDisplayName(f *testing.F) {
 			return
 		}
 		a := message.Address{Name: name, Email: "a@x.test"}
-		rendered := Message("id@x.test", email.Message{To: a, Email: message.Email{From: a, Cc: []message.Address{a, a}, Text: "t"}})
+		two := []message.Address{a, a}
+		rendered := Message("id@x.test", email.Message{To: a, Email: message.Email{From: a, Cc: two, ReplyTo: two, Text: "t"}})
 		for line := range bytes.Lines(rendered) {
 			require.LessOrEqual(t, len(line), 1000)
+			if bytes.Contains(line, []byte("=?")) { // RFC 2047
+				require.LessOrEqual(t, len(line), 76+len("\r\n"), "%s", line)
+			}
 		}
 		parsed, err := mail.ReadMessage(bytes.NewReader(rendered))
 		require.NoError(t, err)
