@@ -34,6 +34,7 @@ archives:
 checksum:
   name_template: checksums.txt
 
+# GoReleaser 2.12 deprecates dockers and docker_manifests in favor of dockers_v2, which the pinned version lacks.
 # Provenance would make each image a list, which docker manifest cannot combine.
 dockers:
   - goarch: amd64

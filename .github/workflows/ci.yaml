@@ -30,6 +30,9 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-24.04, macos-15, windows-2025]
+        go: [""] # the version in go.mod
+        include:
+          - {os: ubuntu-24.04, go: stable}
     runs-on: ${{ matrix.os }}
     timeout-minutes: 20
     env:
@@ -40,7 +43,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: ${{ matrix.go }}
+          go-version-file: ${{ !matrix.go && 'go.mod' || '' }}
       - name: Run the README's command
         shell: bash
         run: |

@@ -4,10 +4,10 @@ on:
   workflow_dispatch:
     inputs:
       step:
-        description: The step of .ci/release to run
+        description: The step of .ci/release to run, or .ci/vulnerabilities
         type: choice
         default: all
-        options: [all, seeds, faults, postgres, race, upgrade, restore, bench, platforms, snapshot]
+        options: [all, seeds, faults, postgres, race, upgrade, restore, bench, platforms, snapshot, go, mail, vulnerabilities]
       postgres-majors:
         description: PostgreSQL versions for the postgres step, such as "14 18". Empty means all.
         type: string
@@ -23,23 +23,34 @@ jobs:
       matrix:
         step: >-
           ${{ fromJSON((inputs.step || 'all') == 'all'
-          && '["seeds", "faults", "postgres", "race", "upgrade", "restore", "bench", "platforms", "snapshot"]'
+          && '["seeds", "faults", "postgres", "race", "upgrade", "restore", "bench", "platforms", "snapshot", "go", "mail", "vulnerabilities"]'
           || format('["{0}"]', inputs.step)) }}
     runs-on: ubuntu-24.04
     # The snapshot runs outside a container, because it builds the image with the runner's Docker engine.
     container:
       image: ${{ matrix.step != 'snapshot' && 'buildpack-deps:bookworm-scm' || '' }}
       options: --init --shm-size=2g
-    timeout-minutes: 300
+    timeout-minutes: 360
+    env:
+      NOTIFYQ_POSTGRES_MAJORS: ${{ inputs.postgres-majors || '14 15 16 17 18 19' }}
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the upgrade and the benchmark build earlier releases
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - if: matrix.step != 'snapshot' && matrix.step != 'platforms'
+      - if: matrix.step != 'snapshot' && matrix.step != 'platforms' && matrix.step != 'vulnerabilities'
         run: .ci/setup
-      - run: .ci/release "$STEP"
+      - if: matrix.step == 'postgres' && contains(env.NOTIFYQ_POSTGRES_MAJORS, '19')
+        name: Install PostgreSQL 19 from the PostgreSQL project, because conda-forge lacks it
+        env:
+          DEBIAN_FRONTEND: noninteractive
+        run: |
+          /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
+          apt-get install -y -qq --no-install-recommends postgresql-19
+      - if: matrix.step == 'vulnerabilities'
+        run: .ci/vulnerabilities
+      - if: matrix.step != 'vulnerabilities'
+        run: .ci/release "$STEP"
         env:
           STEP: ${{ matrix.step }}
-          NOTIFYQ_POSTGRES_MAJORS: ${{ inputs.postgres-majors || '14 15 16 17 18' }}

@@ -20,7 +20,7 @@ runs:
         go-version: ${{ steps.go.outputs.version }}
         check-latest: true
         cache: false
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
         generate-run-shell: false
