@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/errorkind"
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	tenantpolicy "github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
@@ -241,13 +242,13 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	}
 	// Unused filters add nothing, so cursors stay valid across releases.
 	if f.Created != (store.Period{}) || p.Error+p.ErrorContains+p.ProviderID+p.Search+p.Group != "" {
-		h.Write(fmt.Appendf(nil, "%d %d %q %q %q %q", p.Since.UnixMicro(), p.Until.UnixMicro(), f.Error, p.ProviderID, p.Search, p.Group))
+		h.Write(unicode15.Appendf(nil, "%d %d %q %q %q %q", p.Since.UnixMicro(), p.Until.UnixMicro(), f.Error, p.ProviderID, p.Search, p.Group))
 	}
 	if f.Category+f.DeliveryState != "" {
-		h.Write(fmt.Appendf(nil, "%q %q", f.Category, f.DeliveryState))
+		h.Write(unicode15.Appendf(nil, "%q %q", f.Category, f.DeliveryState))
 	}
 	if f.User != "" {
-		h.Write(fmt.Appendf(nil, "user %q", f.User))
+		h.Write(unicode15.Appendf(nil, "user %q", f.User))
 	}
 	if !f.ScheduledUntil.IsZero() {
 		h.Write(fmt.Appendf(nil, "scheduled %d", f.ScheduledUntil.UnixMicro()))

@@ -33,10 +33,11 @@ import (
 
 	"github.com/nyaruka/phonenumbers"
 	"golang.org/x/net/idna"
-	"golang.org/x/text/unicode/norm"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 )
 
 // Config configures normalization. The zero value is ready to use.
@@ -97,16 +98,34 @@ func (c Config) email(text string) string {
 	if strings.ContainsAny(text, `"(),:;<>[]\`) {
 		return ""
 	}
-	domain, err := domains.ToASCII(domain)
-	domain = strings.TrimSuffix(domain, ".")
-	if err != nil || domain == "" || strings.HasSuffix(domain, ".") {
+	domain, ok := mailaddr.ToASCII(domains, withoutFinalDot(domain))
+	if !ok || strings.HasSuffix(domain, ".") {
 		return ""
 	}
-	name = norm.NFC.String(strings.ToLower(norm.NFC.String(name)))
+	name = unicode15.NFC(unicode15.ToLower(unicode15.NFC(name)))
 	if c.Aliases {
 		name, domain = withoutAlias(name, domain)
 	}
 	return name + "@" + domain
+}
+
+// withoutFinalDot removes a final dot of any script, which package idna rejects from Go 1.27 on. Characters that IDNA ignores may
+// follow the dot.
+func withoutFinalDot(domain string) string {
+	trimmed := strings.TrimRightFunc(domain, isIgnored)
+	last, size := utf8.DecodeLastRuneInString(trimmed)
+	if strings.ContainsRune(".。．｡", last) {
+		return trimmed[:len(trimmed)-size]
+	}
+	return domain
+}
+
+func isIgnored(r rune) bool {
+	if r < utf8.RuneSelf {
+		return false
+	}
+	ascii, ok := mailaddr.ToASCII(domains, "a"+string(r))
+	return ok && ascii == "a"
 }
 
 func withoutAlias(name, domain string) (string, string) {

@@ -1,6 +1,9 @@
 package recipients
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"strings"
 	"testing"
 	"unicode"
@@ -127,4 +130,37 @@ func FuzzKeys(f *testing.F) {
 		}
 		require.Equal(t, key, keys(notifyq.Channel(channel), key))
 	})
+}
+
+// Keys are stored, so neither a release of notifyq nor one of Go may change them. The sum is that of 0.5.0 with Go 1.26.
+func TestKeyOfEveryCharacterIsStable(t *testing.T) {
+	t.Parallel()
+	keys, sum := Keys(Config{}), sha256.New()
+	for _, block := range [][2]rune{{0, 0x1ffff}, {0x2e000, 0x2ffff}, {0xe0000, 0xe01ff}} { // the rest is uniform
+		for r := block[0]; r <= block[1]; r++ {
+			fmt.Fprintln(sum, keys(email, "A"+string(r)+"\u0323@B"), keys(email, "A@B"+string(r)+"c"))
+		}
+	}
+	require.Equal(t, "a4b05b0aed2d083b", hex.EncodeToString(sum.Sum(nil)[:8]))
+}
+
+func TestKeysOfOddDomainsAreStable(t *testing.T) {
+	t.Parallel()
+	keys, longest := Keys(Config{}), strings.Repeat("a.", 126)+"a"
+	for domain, want := range map[string]string{
+		"Example.com.": "example.com", "example.com。": "example.com", "example.com．\ufe0f": "example.com", longest + ".": longest,
+		"STRAẞE.example": "strasse.example", "straße.example": "xn--strae-oqa.example",
+		"ΟΔΟΣ.example": "xn--pxavbq.example", "οδος.example": "xn--pxavbm.example",
+		"ශ්\u200dරී.example": "xn--10cl1a0b660p.example", "XN--BCHER-KVA.example.": "xn--bcher-kva.example",
+	} {
+		require.Equal(t, "ann@"+want, keys(email, "Ann@"+domain), "%+q", domain)
+	}
+	for _, domain := range []string{
+		"example.com..", "example.com。.", "bücher.example..", ".example.com", "example.\ufe0f.com", "example.xn--", longest + "a",
+		"é\u200dé.example", "xn--example-.com",
+		"a=\u0338b.example", "xn--1ch.example", // U+2260, which later versions of IDNA allow
+		"\U0001fae9.example", "xn--b39h.example", "example.com.\u3164", // new in Unicode 16, and ignored since then
+	} {
+		require.Equal(t, "Ann@"+domain, keys(email, "Ann@"+domain), "%+q", domain)
+	}
 }

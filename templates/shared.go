@@ -124,10 +124,19 @@ func shareLoops(list *parse.ListNode) {
 			continue
 		}
 		id, dot := literal(rand.Text(), node), &parse.DotNode{NodeType: parse.NodeDot}
-		end := &parse.ActionNode{NodeType: parse.NodeAction, Pipe: group(call("_endLoop", id, dot))}
-		body := &parse.ListNode{NodeType: parse.NodeList, Nodes: []parse.Node{node, end}}
-		list.Nodes[i] = &parse.IfNode{BranchNode: parse.BranchNode{NodeType: parse.NodeIf, Pipe: group(call("_startLoop", id, dot)), List: body}}
+		start, end := blankIf()
+		start.Pipe, end.Pipe = group(call("_startLoop", id, dot)), group(call("_endLoop", id, dot))
+		start.List.Nodes = []parse.Node{node, end}
+		list.Nodes[i] = start
 	}
+}
+
+// blankIf returns an if statement and an action in it. They are parsed, because from Go 1.27 on, a statement without a tree
+// panics when it is printed.
+func blankIf() (*parse.IfNode, *parse.ActionNode) {
+	parsed, _ := parse.Parse("", "{{if .}}{{.}}{{end}}", "", "") // the text is valid
+	statement := parsed[""].Root.Nodes[0].(*parse.IfNode)
+	return statement, statement.List.Nodes[0].(*parse.ActionNode)
 }
 
 var variableName = regexp.MustCompile(`\$[\w[:^ascii:]]*`)

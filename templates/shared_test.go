@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 	"testing/fstest"
+	"text/template/parse"
 	"weak"
 
 	"github.com/stretchr/testify/assert"
@@ -129,4 +130,13 @@ func FuzzElementText(f *testing.F) {
 		require.NoError(t, err)
 		require.Equal(t, stockText(s), got)
 	})
+}
+
+// text/template prints statements in its errors.
+func TestASharedLoopCanBePrinted(t *testing.T) {
+	t.Parallel()
+	parsed, err := parse.Parse("t", `{{range .Data.items | guard}}x{{end}}`, "", "", map[string]any{"guard": fmt.Sprint})
+	require.NoError(t, err)
+	shareLoops(parsed["t"].Root)
+	require.Regexp(t, `^{{if _startLoop "\w+" \.}}{{range .*}}x{{end}}{{_endLoop "\w+" \.}}{{end}}$`, parsed["t"].Root.String())
 }

@@ -3,6 +3,7 @@ package templates
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 )
 
@@ -28,7 +30,7 @@ func (f *file) setVersion(own, shared, all trees) {
 		if seen[tree] {
 			return
 		}
-		seen[tree], texts = true, append(texts, name, tree.Root.String())
+		seen[tree], texts = true, append(texts, name, sourceText(tree))
 		walk(tree.Root, func(node parse.Node) {
 			if call, ok := node.(*parse.TemplateNode); ok {
 				add(call.Name, all[call.Name])
@@ -42,6 +44,18 @@ func (f *file) setVersion(own, shared, all trees) {
 		}
 	}
 	f.version = versionOf(texts)
+}
+
+// sourceText prints a tree in the same way with every version of Go. A call prints the name that it calls with %q.
+func sourceText(tree *parse.Tree) string {
+	text := tree.Root.String()
+	walk(tree.Root, func(node parse.Node) {
+		if call, ok := node.(*parse.TemplateNode); ok {
+			const start = "{{template %q"
+			text = strings.ReplaceAll(text, fmt.Sprintf(start, call.Name), string(unicode15.Appendf(nil, start, call.Name)))
+		}
+	})
+	return text
 }
 
 // dependOn adds a file's version, or a text of the catalogue, to the version of the message.

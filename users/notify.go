@@ -18,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -208,7 +209,7 @@ func onClockOf(zone *time.Location, t time.Time) time.Time {
 // recovered from a hash. It is stored, so its input must not change between releases.
 func (n *Notice) fingerprint() []byte {
 	sendAt, expiresAt := n.timesIn("UTC")
-	text := fmt.Appendf(nil, "%q %q %q %q %d %d %d %t %t %t", n.Category, n.Template, n.Group, n.DigestKey,
+	text := unicode15.Appendf(nil, "%q %q %q %q %d %d %d %t %t %t", n.Category, n.Template, n.Group, n.DigestKey,
 		sendAt.UnixMicro(), expiresAt.UnixMicro(), int(n.Priority), n.Local, n.Sensitive, n.Replace)
 	if !n.Sensitive {
 		text = n.appendContents(text)

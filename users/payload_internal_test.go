@@ -1,6 +1,7 @@
 package users
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"strings"
 	"testing"
@@ -23,4 +24,11 @@ func TestLocalesShareOneCopyOfExtra(t *testing.T) {
 		return &s.extra[0]
 	}
 	require.Same(t, extra("de"), extra("fr"))
+}
+
+// The fingerprint is that of 0.5.0 with Go 1.26.
+func TestFingerprintDoesNotDependOnTheUnicodeVersion(t *testing.T) {
+	t.Parallel()
+	n := Notice{Category: "news", Template: "t", Group: "é\U0001fae9", Data: []byte(`{}`)} // new in Unicode 16
+	require.Equal(t, "f93a5df68c5998215ff6b8e83f2f27ab", hex.EncodeToString(n.fingerprint()))
 }

@@ -2,7 +2,6 @@ package settings
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/keyring"
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 )
 
 // Compared returns the settings that the health report compares between processes, in addition to those that the library
@@ -73,7 +73,7 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 		delete(values, variable)
 	}
 	if tenants := s.Own[channel].Tenants; tenants != nil {
-		values[variable+tenantsSuffix] = fmt.Sprintf("%q", tenants) // sorted by key
+		values[variable+tenantsSuffix] = string(unicode15.Appendf(nil, "%q", tenants)) // sorted by key
 	}
 	if uses(notifyq.ChannelEmail) {
 		values["EMAIL_SENDERS"] = s.senderLists

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	secrets "github.com/notifyq/notifyq/internal/base/secret"
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/message"
 )
 
@@ -50,7 +51,7 @@ func canonicalSenders(text string) string {
 		}
 		lists[tenant] = slices.Compact(slices.Sorted(slices.Values(entries)))
 	}
-	return fmt.Sprintf("%q", lists)
+	return string(unicode15.Appendf(nil, "%q", lists))
 }
 
 // splitSenders reads lists of the form [TENANT=]ENTRY,ENTRY that are separated by semicolons or line breaks.

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 )
 
 // Channels with their own recipient rules. Recipients on other channels are opaque.
@@ -110,7 +112,7 @@ func cleanAddress(text string) (clean, rule string) {
 		case strings.ContainsRune(blanks, r):
 			gap = true
 			continue
-		case gap && last != '@' && r != '@', unicode.Is(unicode.Cf, r):
+		case gap && last != '@' && r != '@', unicode15.In(r, unicode.Cf):
 			return text, ruleBlank
 		}
 		b.WriteRune(r)

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/unicode/norm"
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 )
 
 // Canonical returns the form that all spellings of an address share. Hashes of the result are stored, so it must not change
@@ -21,9 +21,9 @@ func Canonical(channel, text string) string {
 	if strings.Contains(text, "@") {
 		mailbox := Mailbox(text)
 		if mailbox == "" && channel == email { // Mailbox takes an address with a slash for a URL
-			mailbox = strings.ToLower(Bare(text))
+			mailbox = unicode15.ToLower(Bare(text))
 		}
-		if local, domain, ok := strings.Cut(norm.NFC.String(mailbox), "@"); ok {
+		if local, domain, ok := strings.Cut(unicode15.NFC(mailbox), "@"); ok {
 			return local + "@" + asciiDomain(strings.TrimSuffix(domain, "."))
 		}
 	}

@@ -1,6 +1,9 @@
 package address
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -40,4 +43,14 @@ func FuzzCanonicalDomain(f *testing.F) {
 			assert.Equal(t, want, asciiDomain(domain))
 		}
 	})
+}
+
+// Suppressions and erasures store hashes of the result. The sum is that of 0.5.0 with Go 1.26.
+func TestCanonicalFormOfEveryCharacterIsStable(t *testing.T) {
+	t.Parallel()
+	sum := sha256.New()
+	for r := range rune(0x20000) { // later planes have neither case nor combining marks
+		fmt.Fprintln(sum, Canonical(email, "A"+string(r)+"\u0323@"+string(r)+"\u0307"))
+	}
+	assert.Equal(t, "f74151d28ec22c00", hex.EncodeToString(sum.Sum(nil)[:8]))
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 )
 
 // minDigits is the length below which a number is a short code or an ID.
@@ -12,7 +14,7 @@ const minDigits = 7
 // Mailbox returns the email address in text in lower case, or "" if text is not an email address.
 func Mailbox(text string) string {
 	clean, _ := Clean(email, trimPunctuation(text))
-	clean = strings.TrimPrefix(strings.ToLower(Bare(clean)), "mailto:")
+	clean = strings.TrimPrefix(unicode15.ToLower(Bare(clean)), "mailto:")
 	local, domain, _ := strings.Cut(clean, "@")
 	if local == "" || domain == "" || strings.ContainsAny(clean, ":/<>") {
 		return ""

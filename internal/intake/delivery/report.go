@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -107,6 +108,6 @@ func (r *Report) row() store.Report {
 }
 
 func hash(parts ...string) uuid.UUID {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
+	sum := sha256.Sum256(unicode15.Appendf(nil, "%q", parts))
 	return uuid.UUID(sum[:16])
 }

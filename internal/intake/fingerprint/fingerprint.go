@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -92,11 +93,11 @@ func Same(existing *store.ExistingJob, job *store.NewJob) bool {
 	return existing.Same(Of(&as))
 }
 
-// appendQuoted is strconv.AppendQuote with a fast path for text that needs no escaping.
+// appendQuoted quotes as Go does, with a fast path for text that needs no escaping.
 func appendQuoted(b []byte, text string) []byte {
 	for i := range len(text) {
 		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
-			return strconv.AppendQuote(b, text)
+			return unicode15.Appendf(b, "%q", text)
 		}
 	}
 	return append(append(append(b, '"'), text...), '"')

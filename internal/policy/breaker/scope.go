@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -51,7 +52,7 @@ func destinationOf(recipient string) string {
 	} else if at := strings.LastIndexByte(recipient, '@'); at > 0 {
 		host = strings.TrimRight(recipient[at+1:], "> .")
 	}
-	if host = strings.ToLower(host); len(host) > maxDestination || strings.Contains(host, "#") {
+	if host = unicode15.ToLower(host); len(host) > maxDestination || strings.Contains(host, "#") {
 		return ""
 	}
 	return host

@@ -1,6 +1,9 @@
 package mailaddr
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"net/mail"
 	"strings"
 	"testing"
@@ -52,4 +55,19 @@ func FuzzAddress(f *testing.F) {
 		require.Equal(t, got, parsed.Address)
 		require.Equal(t, "<"+got+">", parsed.String(), "goes into a header without quotes")
 	})
+}
+
+// Processes that were built with different versions of Go must accept the same addresses, and send to the same domains.
+// The sum is that of 0.5.0 with Go 1.26.
+func TestAddressWithEveryCharacterIsStable(t *testing.T) {
+	t.Parallel()
+	sum := sha256.New()
+	for _, block := range [][2]rune{{0, 0x1ffff}, {0x2e000, 0x2ffff}, {0xe0000, 0xe01ff}} { // the rest is uniform
+		for r := block[0]; r <= block[1]; r++ {
+			inName, _ := Parse("a" + string(r) + "@b")
+			inDomain, _ := Parse("a@b" + string(r) + "c")
+			fmt.Fprintln(sum, inName, inDomain)
+		}
+	}
+	require.Equal(t, "0d97351dea707475", hex.EncodeToString(sum.Sum(nil)[:8]))
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/internal/base/unicode15"
 )
 
 // Limits from RFC 5321, section 4.5.3.1: a path is 256 bytes including angle brackets.
@@ -62,7 +64,7 @@ func isDotAtom(local string) bool {
 			}
 			continue
 		}
-		if !unicode.In(r, unicode.L, unicode.M, unicode.N, unicode.S) || r == utf8.RuneError {
+		if !unicode15.In(r, unicode.L, unicode.M, unicode.N, unicode.S) || r == utf8.RuneError {
 			return false
 		}
 	}

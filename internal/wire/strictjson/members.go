@@ -62,7 +62,8 @@ func Unquote(quoted []byte) []byte {
 	}
 }
 
-// Quote returns the same JSON string as encoding/json without HTML escaping, but reads eight bytes at a time.
+// Quote returns the same JSON string as encoding/json without HTML escaping, but reads eight bytes at a time. It writes each
+// invalid byte as \ufffd, which encoding/json leaves unescaped from Go 1.27 on.
 func Quote(s string) []byte {
 	out, copied := append(make([]byte, 0, len(s)+len(s)/16+8), '"'), 0
 	for i := 0; i < len(s); {

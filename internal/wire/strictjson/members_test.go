@@ -3,6 +3,7 @@ package strictjson
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -41,6 +42,17 @@ func FuzzQuote(f *testing.F) {
 		encoder := json.NewEncoder(&want)
 		encoder.SetEscapeHTML(false)
 		require.NoError(t, encoder.Encode(s))
-		require.Equal(t, want.String(), string(Quote(s))+"\n")
+		got := string(Quote(s)) + "\n"
+		if utf8.ValidString(s) {
+			require.Equal(t, want.String(), got)
+		}
+		// Versions of Go spell the replacement of an invalid byte differently.
+		unescape := strings.NewReplacer(`\\`, `\\`, `\ufffd`, "\ufffd").Replace
+		require.Equal(t, unescape(want.String()), unescape(got))
 	})
+}
+
+func TestQuoteEscapesOnlyTheReplacementOfAnInvalidByte(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, "\"\ufffd\\ufffd\\ufffd\\ufffd\"", string(Quote("\ufffd\xff\xe6\x97")))
 }
