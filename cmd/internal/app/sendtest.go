@@ -80,7 +80,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 		return p.ended(err)
 	}
 	defer providers.Close()
-	return p.deliverTest(ctx, name, s.Account(name).Vendors, providers.Channels[channel], d)
+	return p.deliverTest(ctx, name, providers.Channels[channel], d)
 }
 
 // testDelivery applies the provider's checks, as scheduling does.
@@ -143,8 +143,11 @@ func readTestPayload(given string) (json.RawMessage, error) {
 	return payload, nil
 }
 
+// noticeSilenceAfter is when send-test says that it is still waiting. SMTP allows a server minutes to respond.
+const noticeSilenceAfter = 25 * time.Second
+
 // deliverTest makes one attempt, prints its outcome and returns the exit code.
-func (p Process) deliverTest(ctx context.Context, name string, set vendors.Values, cfg notifyq.ProviderConfig, d notifyq.Delivery) int {
+func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.ProviderConfig, d notifyq.Delivery) int {
 	line := func(label, value string) {
 		if value != "" {
 			_, _ = fmt.Fprintf(p.Stdout, "%-12s %s\n", label+":", strings.Map(printableRune, value))
@@ -153,10 +156,18 @@ func (p Process) deliverTest(ctx context.Context, name string, set vendors.Value
 	line("Provider", name)
 	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
+	noticed := make(chan struct{})
+	notice := time.AfterFunc(noticeSilenceAfter, func() {
+		defer close(noticed)
+		line("Waiting", "no response yet, for up to "+cfg.Timeout.String()+"; check the provider's host and port")
+	})
 	receipt, err := cfg.Provider.Deliver(ctx, d)
+	if !notice.Stop() {
+		<-noticed
+	}
 	if err == nil {
 		outcome, code := "accepted", exitOK
-		remedy := vendors.Unconfirmed(name, set, receipt)
+		remedy := vendors.Unconfirmed(name, receipt)
 		if remedy != "" {
 			outcome, code = "unconfirmed; a worker would mark the job as sent, but probably nothing was delivered", exitFailed
 		}

@@ -63,7 +63,7 @@ func settingMistakes() []settingMistake {
 		{"resend", "another service", "", `200 {"status":"ok"}`, 1, "no message ID; RESEND_URL must be"},
 
 		{"postmark", "account token", "POSTMARK_TOKEN=canary", `401 {"ErrorCode":10,"Message":"Request does not contain a valid Server token."}`, 1, "POSTMARK_TOKEN must be a server's"},
-		{"postmark", "test token", "POSTMARK_TOKEN=POSTMARK_API_TEST", "", 1, "POSTMARK_TOKEN is the vendor's test value"},
+		{"postmark", "test token", "POSTMARK_TOKEN=POSTMARK_API_TEST", "", 0, "POSTMARK_TOKEN is the vendor's test value"},
 		{"postmark", "unconfirmed sender", "", `422 {"ErrorCode":400,"Message":"The 'From' address is not a Sender Signature on your account."}`, 1, "signature of POSTMARK_FROM"},
 		{"postmark", "stream's name", "POSTMARK_STREAM=Transactional", `422 {"ErrorCode":1235,"Message":"The stream provided does not exist on this server."}`, 1, "POSTMARK_STREAM must be"},
 		{"postmark", "a web page", "", "200 " + webPage, 1, "POSTMARK_URL must be"},
@@ -95,7 +95,7 @@ func settingMistakes() []settingMistake {
 		{"twilio", "API key SID as the account", "TWILIO_ACCOUNT_SID=SK0123456789abcdef0123456789abcdef", "", 2, "belongs in TWILIO_API_KEY_SID"},
 		{"twilio", "key's secret without its SID", "TWILIO_SECRET=canary", `401 {"code":20003,"message":"Authenticate"}`, 1, "secret of TWILIO_API_KEY_SID"},
 		{"twilio", "number without +", "TWILIO_FROM=447700900123", `400 {"code":21212,"message":"Invalid From Number"}`, 1, "warning: TWILIO_FROM has no +"},
-		{"twilio", "test number", "TWILIO_FROM=+15005550006", "", 1, "TWILIO_FROM is the vendor's test value"},
+		{"twilio", "test number", "TWILIO_FROM=+15005550006", "", 0, "TWILIO_FROM is the vendor's test value"},
 
 		{"vonage", "swapped key and secret", "VONAGE_API_KEY=canary|VONAGE_API_SECRET=01234567", `200 {"messages":[{"status":"4","error-text":"Bad Credentials"}]}`, 1, "check VONAGE_API_KEY and"},
 		{"vonage", "number without +", "VONAGE_FROM=447700900123", "", 0, ""},

@@ -50,8 +50,6 @@ var mistakes = []mistake{
 // testValues are the values with which a vendor accepts a message and discards it.
 var testValues = Values{"POSTMARK_TOKEN": "POSTMARK_API_TEST", "TWILIO_FROM": "+15005550006"}
 
-const discards = "is the vendor's test value, with which nothing is delivered; use your account's own"
-
 // mistake describes what is probably wrong with a value, without quoting it. It returns "" if nothing is.
 func (s Setting) mistake(value string) string {
 	for _, m := range mistakes {
@@ -62,7 +60,7 @@ func (s Setting) mistake(value string) string {
 	switch {
 	case value == "":
 	case value == testValues[s.Name]:
-		return discards
+		return "is the vendor's test value, with which nothing is delivered; use your account's own"
 	case s.Secret && s.Open == nil && isFile(value):
 		return "is the path of a file; to read the file, use " + s.Name + "_FILE"
 	}
@@ -103,6 +101,10 @@ var awsKeys = remedy{
 
 // remedies has a list for each kind of provider. The first match applies.
 var remedies = map[string][]remedy{
+	"smtp": {
+		// These replies have no enhanced code, so they may concern the client.
+		{codes: "550 553 554", permanent: true, text: "if the message is right, check the login in SMTP_URL, and that the server relays for this machine"},
+	},
 	"http": {{text: "check the user and password in PROVIDER_URL, and the gateway's account"}},
 	"smtp": {{
 		codes: "535 5.7.3 5.7.8 5.7.139",
@@ -223,7 +225,7 @@ func Remedy(provider string, err error) string {
 }
 
 // Unconfirmed returns advice if a provider's receipt does not show that a message is on its way, and "" otherwise.
-func Unconfirmed(provider string, set Values, receipt notifyq.Receipt) string {
+func Unconfirmed(provider string, receipt notifyq.Receipt) string {
 	kind := kindOf(provider)
 	v := Find(kind)
 	switch {
@@ -233,11 +235,6 @@ func Unconfirmed(provider string, set Values, receipt notifyq.Receipt) string {
 		return ""
 	case receipt.ProviderID == "":
 		return labelled(provider, "the response has no message ID; "+checkURL(kind))
-	}
-	for _, s := range v.Settings {
-		if value, has := testValues[s.Name]; has && set[s.Name] == value {
-			return labelled(provider, s.Name+" "+discards)
-		}
 	}
 	return ""
 }
