@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/google/uuid"
 
@@ -45,7 +46,7 @@ func newSMTP(tokens []string) (source, error) {
 type mailReport struct {
 	header, original fields
 	status, feedback string
-	text             string // the first part, which is meant for people
+	text, html       string // the first part, which is meant for people
 }
 
 func parseMail(data []byte) ([]notifyq.Report, error) {
@@ -55,6 +56,9 @@ func parseMail(data []byte) ([]notifyq.Report, error) {
 		return nil, invalid("body", "must be a raw email message, including its headers")
 	}
 	message.walk(0, m.addPart)
+	if m.text == "" {
+		m.text = htmlText(m.html)
+	}
 	notice := parseNotice(m.header, m.text)
 	if m.original["message-id"] == "" && notice.original != nil {
 		m.original = notice.original
@@ -88,6 +92,8 @@ func (m *mailReport) addPart(part entity) {
 			m.original = parseEntity(part.content()).header
 		} else if m.text == "" && m.original == nil && (mediaType == "" || mediaType == "text/plain") {
 			m.text = part.content()
+		} else if m.html == "" && m.original == nil && mediaType == "text/html" {
+			m.html = part.content()
 		}
 	}
 }
@@ -126,42 +132,68 @@ func (m *mailReport) bounces(common notifyq.Report, n notice) ([]notifyq.Report,
 	return reports, nil
 }
 
-// statusReports converts the delivery status. It stops when it has exceeded maxMailRecipients.
+// statusReports converts the delivery status.
 func (m *mailReport) statusReports(common notifyq.Report, n notice) (reports []notifyq.Report) {
-	group := fields{}
-	finish := func() {
-		if group["action"] != "" {
-			reports = append(reports, recipientStatus(common, group, n.failureOf(statusAddress(group["final-recipient"])))...)
-			clear(group)
+	groups := recipientGroups(m.status)
+	replies := sync.OnceValue(func() []listedFailure { return noticeReplies(m.text, groups) })
+	for i, group := range groups {
+		var listed listedFailure
+		if group["diagnostic-code"] == "" && slices.Contains([]string{"failed", "expired", "delayed"}, group.word("action")) {
+			listed = replies()[i]
+			listed.diagnostic = cmp.Or(group[extensionFields], listed.diagnostic)
+			listed.behindAlias = listed.behindAlias || namesOtherMailbox(listed.diagnostic, listed.address)
 		}
-	}
-	for rest := m.status; rest != ""; {
-		var block string
-		block, rest = cutBlock(rest)
-		for name, value := range eachField(block) {
-			switch name {
-			case "original-recipient", "final-recipient", "action", "status", "diagnostic-code":
-				if group[name] != "" { // some servers omit the empty line between recipients
-					finish()
-				}
-				group[name] = value
-			}
-			if len(reports) > maxMailRecipients {
-				return reports
-			}
-		}
-		finish()
+		listed.behindAlias = listed.behindAlias || n.failureOf(statusAddress(group["final-recipient"])).behindAlias
+		reports = append(reports, recipientStatus(common, group, listed)...)
 	}
 	return reports
 }
 
-// recipientStatus converts the fields about one recipient, and what the notice says about it.
+// extensionFields is the key under which a group has the replies in its X- fields.
+const extensionFields = "x-"
+
+// recipientGroups returns the fields about each recipient. It stops when it has exceeded maxMailRecipients.
+func recipientGroups(status string) (groups []fields) {
+	group := fields{}
+	var replies []string
+	finish := func() {
+		if group["action"] != "" {
+			group[extensionFields] = strings.Join(replies, " ")
+			groups, group = append(groups, group), fields{}
+		}
+		replies = nil
+	}
+	for rest := status; rest != ""; {
+		var block string
+		block, rest = cutBlock(rest)
+		aboutMessage := false
+		for name, value := range eachField(block) {
+			switch name {
+			case "reporting-mta":
+				aboutMessage = true
+			case "original-recipient", "final-recipient", "action", "status", "diagnostic-code":
+				if group[name] != "" || aboutMessage && len(group) == 0 { // some servers omit the empty lines
+					finish()
+				}
+				group[name] = value
+			default:
+				if reply := extensionReply(name, value); reply != "" {
+					replies = append(replies, reply)
+				}
+			}
+			if len(groups) > maxMailRecipients {
+				return groups
+			}
+		}
+		finish()
+	}
+	return groups
+}
+
+// recipientStatus converts the fields about one recipient, and what the rest of the mail says about it.
 func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []notifyq.Report {
 	original, final := statusAddress(group["original-recipient"]), statusAddress(group["final-recipient"])
-	f := bounce.Failure{Status: group["status"], Diagnostic: group["diagnostic-code"], Server: group["remote-mta"]}
-	if f.Diagnostic == "" && (f.Status == "" || f.Status == "5.0.0") { // Exim explains its own failures only in the notice
-		f.Diagnostic = listed.diagnostic
-	}
+	f := bounce.Failure{Status: group["status"], Diagnostic: cmp.Or(group["diagnostic-code"], listed.diagnostic), Server: group["remote-mta"]}
 	describe(&r, f)
 	switch group.word("action") {
 	case "failed", "expired":

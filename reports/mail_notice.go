@@ -56,6 +56,8 @@ func parseNotice(header fields, text string) (n notice) {
 	if n.action == "" {
 		return notice{}
 	}
+	announcement, rest, _ := strings.Cut(text, "\n")
+	text = announcement + "\n" + strings.Join(noticeLines(rest), "")
 	n.failures = listFailures(text)
 	if len(n.failures) == 0 && strings.Count(failed, "@") == 1 { // Exim may list a local address without its domain
 		n.failures = []listedFailure{newListedFailure(failed, text)}
@@ -105,9 +107,14 @@ func newListedFailure(addr, text string) listedFailure {
 	if parent := generatedFrom().FindStringSubmatch(f.diagnostic); parent != nil {
 		f.address, f.behindAlias = parent[1], !sameMailbox(parent[1], addr)
 	}
-	_, reply, _ := strings.Cut(f.diagnostic, "the other server returned was: ") // Gmail's advice comes first
-	f.diagnostic = cmp.Or(reply, f.diagnostic)
+	f.diagnostic = serverWords(f.diagnostic)
 	return f
+}
+
+// serverWords removes the advice that Gmail puts before a reply.
+func serverWords(text string) string {
+	_, reply, _ := strings.Cut(text, "the other server returned was: ")
+	return cmp.Or(reply, text)
 }
 
 // failureOf returns the notice's entry for an address, or an empty one.

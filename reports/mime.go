@@ -3,6 +3,7 @@ package reports
 import (
 	"cmp"
 	"encoding/base64"
+	"html"
 	"io"
 	"iter"
 	"mime/quotedprintable"
@@ -97,6 +98,39 @@ func (e entity) content() string {
 // mailText converts line endings to LF and replaces invalid UTF-8.
 func mailText(data []byte) string {
 	return strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n").Replace(strings.ToValidUTF8(string(trim(data)), "\ufffd"))
+}
+
+var (
+	htmlHidden = lazyRegexp(`(?is)<!--.*?(-->|$)|<(style|script|title)[\s>].*?(</(style|script|title)>|$)|<blockquote[\s>].*`)
+	htmlTag    = lazyRegexp(`(?i)<(/?[a-z][a-z\d:]*|!doctype)(\s[^<>]*|/)?>`) // but not an address in angle brackets
+
+	htmlBreaks = map[string]string{
+		"br": "\n", "/div": "\n", "/tr": "\n", "/li": "\n", "/dt": "\n", "/dd": "\n", "/td": " ", "/th": " ", "hr": "\n\n",
+		"p": "\n\n", "/p": "\n\n", "pre": "\n\n", "/pre": "\n\n", "table": "\n\n", "/table": "\n\n",
+		"/h1": "\n\n", "/h2": "\n\n", "/h3": "\n\n", "/h4": "\n\n",
+	}
+	whitespace = lazyRegexp(`\s+`)
+)
+
+// htmlText returns the lines that a notice in HTML shows, up to its first quotation.
+func htmlText(page string) string {
+	page = htmlHidden().ReplaceAllString(page[:min(len(page), maxNoticeBytes)], "") + "<br>"
+	var text strings.Builder
+	end, preformatted, lineStart := 0, false, true
+	for _, at := range htmlTag().FindAllStringSubmatchIndex(page, -1) {
+		words, tag := page[end:at[0]], strings.ToLower(page[at[2]:at[3]])
+		if !preformatted {
+			if words = whitespace().ReplaceAllString(words, " "); lineStart {
+				words = strings.TrimLeft(words, " ")
+			}
+		}
+		if words += htmlBreaks[tag]; words != "" {
+			text.WriteString(words)
+			lineStart = strings.HasSuffix(words, "\n")
+		}
+		end, preformatted = at[1], tag == "pre" || preformatted && tag != "/pre"
+	}
+	return mailText([]byte(strings.ReplaceAll(html.UnescapeString(text.String()), "\u00a0", " ")))
 }
 
 // walk visits the parts of a message in order. It does not enter attached messages, whose reports concern other mail.

@@ -57,6 +57,8 @@ var providerReplies = []string{
 type patterns struct {
 	providerReply, gmxServer                                   *regexp.Regexp
 	enhancedCode, name, otherCause, unknownUser, unknownDomain *regexp.Regexp
+	// supposition is a clause such as "if the user does not exist", which is no evidence.
+	supposition *regexp.Regexp
 	// These count only against a stated hard bounce that has no evidence.
 	likelyOtherCause, refusal, recipient, blocklistURL *regexp.Regexp
 	// likelyDead confirms a stated hard bounce, but is too weak to infer one.
@@ -75,6 +77,7 @@ var compiled = sync.OnceValue(func() patterns {
 		unknownUser: regexp.MustCompile(`(unknown|invalid|no such|non-?existent)[ -](user|recipient|mailbox|local.part)|no mailbox here|` +
 			`(user|recipient|mailbox|addressee) (is )?(unknown|not found|not exist)|(mailbox|address) is no longer valid|` +
 			`(user|recipient|mailbox|account)\b.{0,40}(does not|doesn't) exist|user doesn't have an? .{0,40}account`),
+		supposition: regexp.MustCompile(`\b(if|whether|unless) (the|this|that|an?|your?)\b[^.,;:]*`),
 		// A relay with broken DNS says this about every domain.
 		unknownDomain:    regexp.MustCompile(`recipient domain|(domain|host) (does not|doesn't) exist`),
 		likelyOtherCause: regexp.MustCompile(strings.Join([]string{faultCode, likelyFull, likelyBlock, likelyFault}, "|")),
@@ -132,7 +135,7 @@ func (f Failure) Hard(statedHard bool) bool {
 	case code == "5.1.1", code == "5.1.6", code == "5.1.10",
 		code == "5.2.1" && (strings.Contains(words, "disabled") || strings.Contains(words, "inactive")):
 		return true
-	case p.unknownUser.MatchString(words) && !p.unknownDomain.MatchString(words), statedHard && p.likelyDead.MatchString(words):
+	case p.unknownUser.MatchString(p.supposition.ReplaceAllString(words, "")) && !p.unknownDomain.MatchString(words), statedHard && p.likelyDead.MatchString(words):
 		return slices.Contains(inconclusive, code) || statedHard && slices.Contains(misused, code)
 	case !statedHard || !slices.Contains(inconclusive, code):
 		return false
