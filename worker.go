@@ -80,6 +80,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if w.allowed, err = w.allowlists(); err != nil {
 		return nil, err
 	}
+	w.warnOfListMistakes()
 	if cfg.Publisher != nil {
 		if w.relay, err = cfg.newRelay(pool); err != nil {
 			return nil, err
@@ -91,6 +92,26 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 		}
 	}
 	return w, nil
+}
+
+// warnOfListMistakes logs the allowed recipients that probably match nobody, by their positions.
+func (w *Worker) warnOfListMistakes() {
+	if len(w.allowed.Lists) == 0 || core.RecordOf(&w.cfg).ListsReviewed {
+		return
+	}
+	channels := make(map[string]allowlist.Kinds, len(w.cfg.Providers))
+	for channel := range w.cfg.Providers {
+		channels[string(channel)] = allowlist.KindsOf(string(channel))
+	}
+	warn := func(field string, channel Channel, entries []string) {
+		for _, mistake := range w.allowed.Mistakes(string(channel), entries, channels) {
+			w.log.Warn("operation.warning", "action", "check allowed recipients", "warning", "WorkerConfig."+field+": "+mistake)
+		}
+	}
+	warn("AllowedRecipients", "", w.cfg.AllowedRecipients)
+	for channel, entries := range w.cfg.AllowedRecipientsByChannel {
+		warn(fmt.Sprintf("AllowedRecipientsByChannel[%s]", channel), channel, entries)
+	}
 }
 
 // Run delivers jobs until ctx is cancelled, then shuts down gracefully: it stops claiming, releases unstarted jobs

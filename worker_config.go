@@ -135,7 +135,8 @@ type WorkerConfig struct {
 	// AllowedRecipients, unless nil, lists the only recipients that the worker sends to, on every channel. Set it wherever a
 	// copy of production's database may run. It has 1 to 1,000 entries: domains such as "@shop.example", number prefixes such
 	// as "+44", excluded prefixes such as "!+4470", and exact recipients. A job with any other recipient, cc or bcc fails with
-	// [ReasonNotAllowed]. The worker also sends nothing to tenants' webhook endpoints.
+	// [ReasonNotAllowed]. The worker also sends nothing to tenants' webhook endpoints. [NewWorker] logs a warning about an
+	// entry that probably matches nobody, such as "49" without its plus sign.
 	AllowedRecipients []string
 	// AllowedRecipientsByChannel has lists that each limit only one channel and its subchannels, and hold back no webhooks.
 	// A job must match every list that applies to it. Each key must cover a channel in Providers.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -650,4 +651,21 @@ func TestSMTPWaitsForASlowConfirmationByDefault(t *testing.T) {
 	require.Eventually(t, func() bool { return lease().After(before) }, patience, poll, "the lease is renewed during the call")
 	c.respond(t, 1, nil)
 	require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
+}
+
+func TestNewWorkerWarnsOfAllowedRecipientsThatMatchNobody(t *testing.T) {
+	t.Parallel()
+	var log bytes.Buffer
+	provider := notifyq.ProviderConfig{Provider: &notifyqtest.Provider{}}
+	_, err := notifyq.NewWorker(new(pgxpool.Pool), notifyq.WorkerConfig{
+		Providers:                  map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: provider, "CHAT": provider},
+		Logger:                     slog.New(slog.NewTextHandler(&log, nil)),
+		AllowedRecipients:          []string{"+49", "US"},
+		AllowedRecipientsByChannel: map[notifyq.Channel][]string{notifyq.ChannelSMS: {"12025550101"}, "CHAT": {"1", "US"}},
+	})
+	require.NoError(t, err)
+	require.Contains(t, log.String(), "WorkerConfig.AllowedRecipients: entry 2 matches no phone number")
+	require.Contains(t, log.String(), "WorkerConfig.AllowedRecipientsByChannel[SMS]: entry 1 matches no phone number")
+	require.Equal(t, 2, strings.Count(log.String(), "operation.warning"))
+	require.NotContains(t, log.String(), "2025550101")
 }

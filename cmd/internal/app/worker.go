@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
@@ -58,6 +59,7 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 			}
 		}
 	}
+	core.RecordOf(&w.cfg).ListsReviewed = true // by settings.Load, which knows the providers
 	attach(&w.cfg)
 	if s.ArchiveDir != "" {
 		if w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now); err != nil {

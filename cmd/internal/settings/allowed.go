@@ -1,6 +1,8 @@
 package settings
 
 import (
+	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -70,4 +72,63 @@ func (c *checker) readAllowed(environ []string) []setting {
 		}
 	}
 	return rows
+}
+
+// checkAllowed warns about lists that do not do what they seem to.
+func (c *checker) checkAllowed() {
+	s := c.s
+	if len(s.AllowedRecipients) == 0 {
+		return
+	}
+	channels := map[string]allowlist.Kinds{}
+	for _, channel := range s.Channels {
+		for _, provider := range s.ProvidersOf(channel) {
+			channels[string(channel)] |= kindsOf(channel, KindOf(provider))
+		}
+	}
+	check := allowlist.Check{Mailbox: address.SingleMailbox, WithoutTrunk: address.WithoutTrunk}
+	for _, key := range slices.Sorted(maps.Keys(s.AllowedRecipients)) {
+		name := allowlist.Key.Name
+		if key != "" {
+			name = allowlist.Variable(key)
+		}
+		for _, mistake := range check.Mistakes(key, s.AllowedRecipients[key], channels) {
+			s.Warnings = append(s.Warnings, name+": "+mistake)
+		}
+	}
+	for _, channel := range s.Channels {
+		if home := c.missedList(channel); home != "" {
+			s.Warnings = append(s.Warnings, fmt.Sprintf("%s does not apply to the channel %s; set %s",
+				allowlist.Variable(home), channel, allowlist.Variable(string(channel))))
+		}
+	}
+}
+
+// kindsOf returns the recipients that a provider takes on a channel.
+func kindsOf(channel notifyq.Channel, provider string) allowlist.Kinds {
+	switch home := homeOf(provider); {
+	case home == notifyq.ChannelEmail:
+		return allowlist.Addresses
+	case home == notifyq.ChannelSMS:
+		return allowlist.Numbers
+	case home == "", provider == "webpush": // a subscription's recipient can be any text
+		return allowlist.KindsOf(string(channel))
+	}
+	return allowlist.IDs
+}
+
+// missedList returns the standard channel of a custom channel's provider, if only that standard channel has a list.
+func (c *checker) missedList(channel notifyq.Channel) string {
+	for name := range store.Covering(string(channel)) {
+		if c.s.AllowedRecipients[name] != nil {
+			return ""
+		}
+	}
+	for _, provider := range c.s.ProvidersOf(channel) {
+		home := homeOf(KindOf(provider))
+		if home != "" && c.s.AllowedRecipients[string(home)] != nil && !slices.Contains(c.s.Channels, home) && c.o.Channel == "" {
+			return string(home)
+		}
+	}
+	return ""
 }

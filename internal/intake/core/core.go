@@ -106,6 +106,8 @@ type Record[C any] struct {
 	AcceptsRecipient func(tenant, channel, recipient string) bool
 	// NeedsPrepare selects the jobs for a worker's Prepare hook, or is nil for all. It is called after Resolve, and must not block.
 	NeedsPrepare func(*store.Claimed) bool
+	// ListsReviewed is set if the caller has reported the mistakes in a worker's lists of allowed recipients.
+	ListsReviewed bool
 }
 
 func (a *Attachment[C]) attached() *Record[C] { return &a.record }
