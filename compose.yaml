@@ -32,6 +32,9 @@ x-notifyq: &notifyq
 
 x-database-url: &database-url postgres://notifyq:${POSTGRES_PASSWORD:-demoonly}@postgres:5432/notifyq?sslmode=disable
 
+# The API validates jobs by this name. Only the workers need a real provider's credentials.
+x-provider: &provider mock
+
 # A secret is whsec_ followed by 24 to 64 random bytes in base64: echo whsec_$(openssl rand -base64 32)
 x-webhook-secret: &webhook-secret ${WEBHOOK_SECRET:-whsec_ZGVtby1vbmx5LXJlcGxhY2UtaXQtMTIzNDU2Nzg5MCE=}
 
@@ -89,6 +92,7 @@ services:
       DATABASE_URL: *database-url
       HOST: 0.0.0.0 # requires an API key
       PORT: "3000"
+      PROVIDER: *provider
       # The format is key:tenant:scopes. The first key schedules and reads for the tenant "demo". The second is an
       # operator key for all tenants.
       API_KEYS: >-
@@ -111,7 +115,7 @@ services:
       DATABASE_URL: *database-url
       HOST: 0.0.0.0
       PORT: "3000"
-      PROVIDER: mock
+      PROVIDER: *provider
       MOCK_FAILURE_RATE: "0.1" # fails one attempt in ten to demonstrate retries
       WEBHOOK_URL: http://receiver:3000/webhooks/mock
       WEBHOOK_SECRET: *webhook-secret
@@ -129,6 +133,7 @@ services:
       PORT: "3000"
       DEMO: "true"
       DOCS: "false"
+      PROVIDER: *provider
       API_KEYS: demo-key-that-nobody-uses:demo:read # required to start; the receiver itself uses signatures
       WEBHOOK_SECRET: *webhook-secret
     healthcheck: *healthcheck

@@ -96,6 +96,7 @@ spec:
             - {name: PORT, value: "3000"}
             - {name: METRICS_PORT, value: "9090"} # /metrics needs no key, so the Service does not expose it
             - {name: DOCS, value: "false"}
+            - {name: PROVIDER, value: http} # as on the workers, so that the API can validate jobs; it needs no credentials
             # A restore replays these events. With USERS=true, also set USERS_TOKEN_KEYS from a secret.
             - {name: REPORT_EVENTS, value: "true"}
             - {name: RESTORE_EVENTS, value: "true"}
@@ -170,7 +171,7 @@ spec:
             - name: DATABASE_URL
               valueFrom: {secretKeyRef: {name: notifyq-database, key: url}}
             # With USERS=true, use 10, because the worker then reads users through this pool.
-            - {name: DATABASE_POOL_MAX, value: "3"} # plus 1 for health checks, 3 for delivery and 2 for webhooks
+            - {name: DATABASE_POOL_MAX, value: "3"} # plus 1 for health checks, 3 for delivery, 1 for the rate limit and 2 for webhooks
             - {name: HOST, value: 0.0.0.0}
             - {name: PORT, value: "3000"}
             - {name: WORKER_CONCURRENCY, value: "20"}
@@ -187,6 +188,9 @@ spec:
             # Only these recipients get messages. Put your own domain here, and remove this line only in production.
             - {name: ALLOWED_RECIPIENTS, value: "@shop.example"}
             - {name: PROVIDER_SMS_ALLOWED_RECIPIENTS, value: "+44,+49"} # the countries that you serve
+            - {name: AUTO_SUPPRESS, value: "true"}
+            - {name: RATE_LIMIT_MAX, value: "20"}
+            - {name: RATE_LIMIT_RESERVE, value: "5"}
             - {name: RETENTION_DAYS, value: "90"}
             - {name: EVENT_RETENTION_DAYS, value: "30"}
             - {name: PARKED_EVENT_RETENTION_DAYS, value: "90"}

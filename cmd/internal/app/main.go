@@ -128,6 +128,7 @@ func (p Process) run(ctx context.Context, dev bool) int {
 	redirectStray(log)
 	warnUnknown(ctx, log, s)
 	p.warnIgnored(ctx, log, s)
+	p.warnUnchecked(ctx, log, s)
 	node, err := NewNode(ctx, NodeConfig{
 		Name: p.name(), Settings: s, Logger: log, API: p.Role == settings.RoleAPI, Worker: p.Role == settings.RoleWorker,
 	})
@@ -172,6 +173,15 @@ func (p Process) warnIgnored(ctx context.Context, log *slog.Logger, s settings.S
 	}
 	log.Log(ctx, level, "settings.ignored", "warning",
 		fmt.Sprintf("%s does not read %s; only %s does", p.name(), strings.Join(ignored.Names, ", "), ignored.Reader.Binary()))
+}
+
+// warnUnchecked logs the channels on which the API accepts jobs and addresses that a provider may refuse.
+func (p Process) warnUnchecked(ctx context.Context, log *slog.Logger, s settings.Settings) {
+	if channels := s.Unchecked(p.Environ); p.Role == settings.RoleAPI && len(channels) > 0 {
+		log.WarnContext(ctx, "api.channels_unchecked", "channels", channels, "warning",
+			"the API cannot validate the recipients and payloads of these channels; set PROVIDER or PROVIDER_<CHANNEL> as on the workers, "+
+				"without credentials, or remove unused channels from CHANNELS")
+	}
 }
 
 // ended returns the exit code for err.

@@ -15,12 +15,14 @@ import (
 func TestSystemMisplacedSettingsAreReported(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	api := launch(t, settings.RoleAPI, "DATABASE_URL="+db.URL, "DATABASE_SCHEMA="+db.Schema, "RETENTION_DAYS=7",
+	api := launch(t, settings.RoleAPI, "DATABASE_URL="+db.URL, "DATABASE_SCHEMA="+db.Schema, "RETENTION_DAYS=7", "PROVIDER=",
 		"ENCRYPTION_KEYS="+strings.Repeat("A", 43))
 	require.Regexp(t, `WARN.*notifyq-api does not read RETENTION_DAYS; only notifyq-worker does`, api.stdout())
+	require.Regexp(t, `WARN.*api.channels_unchecked.*"EMAIL","SMS","PUSH".*set PROVIDER`, api.stdout())
 	launch(t, settings.RoleWorker, append(fast(db), "ENCRYPTION_KEYS="+strings.Repeat("A", 43))...)
 	odd := launch(t, settings.RoleWorker, append(fast(db), "ENCRYPTION_KEYS="+strings.Repeat("Q", 43), "AMBIGUOUS_POLICY=park",
-		"PROVIDER_SMS_TENANTS=acme=mock", "EMAIL_SENDERS=acme=acme.example", "CONCURRENCY=3")...)
+		"PROVIDER_SMS_TENANTS=acme=mock", "EMAIL_SENDERS=acme=acme.example", "CONCURRENCY=3", "PROVIDER_SMS_ALLOWED_RECIPIENTS=1")...)
+	require.Equal(t, 1, strings.Count(odd.stdout(), "entry 1 matches no phone number"))
 	require.Regexp(t, `WARN.*notifyq-worker does not read AMBIGUOUS_POLICY; only notifyq-api does`, odd.stdout())
 	require.Regexp(t, `WARN.*CONCURRENCY; did you mean WORKER_CONCURRENCY`, odd.stdout())
 

@@ -131,6 +131,16 @@ func TestComposeShowsAKeyThatWorks(t *testing.T) {
 	}
 }
 
+func TestExamplesGiveTheAPITheWorkersProvider(t *testing.T) {
+	t.Parallel()
+	services := compose(t).Services
+	require.Equal(t, services["worker"].Environment["PROVIDER"], services["api"].Environment["PROVIDER"])
+	provider := func(name string) string {
+		return environment(t, manifests(t)["Deployment/"+name].Spec.Template.Spec.Containers[0])["PROVIDER"]
+	}
+	require.Equal(t, provider("notifyq-worker"), provider("notifyq-api"))
+}
+
 func TestComposeReceiverAndWorkersShareASecret(t *testing.T) {
 	t.Parallel()
 	services := compose(t).Services

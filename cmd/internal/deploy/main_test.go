@@ -54,6 +54,7 @@ func load(t *testing.T, role settings.Role, env map[string]string) settings.Sett
 	require.NoError(t, err)
 	require.Empty(t, s.Warnings)
 	require.Empty(t, s.IgnoredBy(role, environ).Names)
+	require.Empty(t, s.Unchecked(environ))
 	return s
 }
 

@@ -31,6 +31,7 @@ func (c *checker) check() {
 		c.checkProvider()
 		c.checkDelivery()
 		c.checkVendors()
+		c.checkAllowed()
 		return
 	}
 	c.need(!c.o.Dev && (c.o.Only == "" || c.o.Only == PartDatabase), "DATABASE_URL",
@@ -44,6 +45,7 @@ func (c *checker) check() {
 	c.checkMetrics()
 	c.checkUsers()
 	c.checkTemplatesDir()
+	c.checkPublicURL()
 	c.need(len(s.Reports.TwilioTokens) > 0, "PUBLIC_URL", "is required with REPORTS_TWILIO_TOKEN, because Twilio signs the URL")
 	if c.whole("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {
 		c.add("WORKER_BATCH_SIZE", "must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput")
@@ -64,6 +66,10 @@ func (c *checker) check() {
 		c.checkDelivery()
 		c.checkVendors()
 		c.checkWebhook()
+		c.checkAllowed()
+		if s.RateLimitWindow != time.Hour && c.given["RATE_LIMIT_MAX"] == "" {
+			s.Warnings = append(s.Warnings, "RATE_LIMIT_WINDOW_SECONDS is ignored because RATE_LIMIT_MAX is not set")
+		}
 		if s.ArchiveDir != "" && s.RetentionDays == 0 && c.whole("RETENTION_DAYS") {
 			c.add("RETENTION_DAYS", "must be at least 1 with ARCHIVE_DIR")
 		}

@@ -102,6 +102,18 @@ func (s Settings) NamedBy(provider string) string {
 	return ""
 }
 
+// Unchecked returns the channels for which the settings name no provider, so that the API cannot validate their jobs. The
+// mock and the HTTP provider have no rules, so naming one of them is enough. s is the result of Load.
+func (s Settings) Unchecked(environ []string) (channels []notifyq.Channel) {
+	isDefault := lookup(environ)["PROVIDER"] == ""
+	for _, channel := range s.Channels {
+		if s.Own[channel].Provider == "" && (isDefault || len(s.FailoverOf(channel)) == 0) {
+			channels = append(channels, channel)
+		}
+	}
+	return channels
+}
+
 // hasOwnProvider reports whether any channel overrides PROVIDER.
 func (s Settings) hasOwnProvider() bool {
 	for _, own := range s.Own {

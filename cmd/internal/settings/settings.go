@@ -133,7 +133,7 @@ type Settings struct {
 	ParkedEventRetentionDays int // 0 keeps
 	AuditRetentionDays       int // 0 keeps
 
-	// Warnings lists ignored environment variables, such as mistyped settings.
+	// Warnings lists environment variables that are ignored or probably wrong, such as mistyped settings.
 	Warnings []string
 
 	senderLists string      // EMAIL_SENDERS in a canonical form
@@ -212,6 +212,7 @@ func Load(environ []string, o Options) (Settings, error) {
 	if o.Only == "" {
 		lists = c.readAllowed(environ)
 	}
+	configured := s.Channels
 	if o.Channel != "" {
 		s.keepOnly(o.Channel)
 	}
@@ -223,7 +224,7 @@ func Load(environ []string, o Options) (Settings, error) {
 	if len(c.problems) > 0 {
 		return Settings{}, errors.Join(c.problems...)
 	}
-	s.Warnings = append(s.Warnings, unknownVariables(given, rows)...)
+	s.Warnings = append(s.Warnings, unknownVariables(withoutChannels(given, configured, s.Channels), rows)...)
 	return *s, nil
 }
 

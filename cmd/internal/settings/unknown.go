@@ -3,11 +3,14 @@ package settings
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/suggest"
 )
 
@@ -40,7 +43,7 @@ var wrongNames = func() map[string]string {
 		"AMBIGUOUS_POLICY":               "ON_AMBIGUOUS",
 		"EMAIL_SENDERS":                  "SENDERS ALLOWED_SENDERS",
 		"ENCRYPTION_KEYS":                "ENCRYPTION_SECRET",
-		"PUBLIC_URL":                     "BASE_URL EXTERNAL_URL UNSUBSCRIBE_URL",
+		"PUBLIC_URL":                     "BASE_URL EXTERNAL_URL UNSUBSCRIBE_URL PUBLIC_BASE_URL PUBLIC_HOST",
 		"DATABASE_SCHEMA":                "SCHEMA DB_SCHEMA",
 		"DATABASE_POOL_MAX":              "POOL_SIZE DB_POOL_SIZE DATABASE_POOL_SIZE",
 		"DATABASE_READ_URL":              "DATABASE_REPLICA_URL READ_DATABASE_URL",
@@ -66,10 +69,50 @@ var wrongNames = func() map[string]string {
 	return names
 }()
 
+// safeguardNames matches other names for the safeguards, whose absence would go unnoticed. Some are not settings at all.
+var safeguardNames = []struct {
+	pattern lazyregexp.Regexp
+	remedy  string
+}{
+	{
+		safeguardName(`(ALLOWED|ALLOW)_(EMAILS|EMAIL_DOMAINS|NUMBERS|PHONE_NUMBERS|COUNTRIES|COUNTRY_CODES)|(EMAIL|SMS|RECIPIENTS?)_(ALLOW_?LIST|WHITELIST|ALLOWED_DOMAINS)`),
+		"use ALLOWED_RECIPIENTS or PROVIDER_<CHANNEL>_ALLOWED_RECIPIENTS",
+	},
+	{safeguardName(`(DAILY_)?BUDGETS?(_DAILY)?|DAILY_(LIMIT|QUOTA)`), "budgets are stored with: notifyq budgets set CHANNEL -daily NUMBER"},
+	{safeguardName(`(DEFAULT_)?TENANT_(LIMITS?|QUOTAS?|RATE(_LIMIT)?|BACKLOG|DAILY_(LIMIT|QUOTA))`), "tenant limits are stored with: notifyq limits set -defaults"},
+	{safeguardName(`(EXPIRES?_AFTER|(JOB|NOTIFICATION|MESSAGE)_(TTL|EXPIRY))`), "an expiry is stored with: notifyq policies set CATEGORY"},
+	{
+		safeguardName(`(RECIPIENT_)?RATE_LIMIT(_MAX|_PER_(RECIPIENT|SECOND|MINUTE|HOUR|DAY))?`),
+		"use RATE_LIMIT_MAX for each recipient, or PROVIDER_<CHANNEL>_RATE_PER_SECOND for a channel",
+	},
+	{safeguardName(`AUTO_?SUPPRESS\w*|SUPPRESS_(HARD_)?BOUNCES`), "did you mean AUTO_SUPPRESS?"},
+	{safeguardName(`(DATA|JOBS?|NOTIFICATIONS?)_RETENTION|RETENTION_PERIOD`), "did you mean RETENTION_DAYS?"},
+	{safeguardName(`(USER_)?TOKEN_KEYS|USERS?_TOKEN_SECRETS?`), "did you mean USERS_TOKEN_KEYS?"},
+}
+
+// safeguardName also matches the name with a channel or a unit.
+func safeguardName(pattern string) lazyregexp.Regexp {
+	const channel = `(EMAIL|SMS|PUSH)`
+	return lazyregexp.New(`^(NOTIFYQ_|PROVIDER_)?(` + channel + `_)?(` + pattern + `)(_` + channel + `|_(MS|SECONDS|MINUTES|HOURS|DAYS))?$`)
+}
+
+// safeguardRemedy returns what to use instead of a variable that is meant as a safeguard, or "".
+func safeguardRemedy(name string) string {
+	for _, safeguard := range safeguardNames {
+		if safeguard.pattern.MatchString(name) {
+			return safeguard.remedy
+		}
+	}
+	return ""
+}
+
+// reportSecret captures the source in a name for its secret, as in REPORTS_RESEND_KEY or RESEND_WEBHOOK_SECRET.
+var reportSecret = regexp.MustCompile(`^(?:REPORTS?_([A-Z]+)(?:_\w+)?|([A-Z]+)_(?:WEBHOOK_\w*(?:SECRET|KEY|TOKEN)|SIGNING_KEY|SIGNATURE_SECRET|TOPIC_ARN))$`)
+
 var unitSuffix = regexp.MustCompile(`_(MS|SECONDS|MINUTES|HOURS|DAYS|MB)$`)
 
 // misnamed returns the setting that name stands for: by a name from another program, with the prefix NOTIFYQ_, or with a
-// wrong or missing unit.
+// wrong or missing unit. Each report source has only one setting.
 func misnamed(name string, rows []setting) string {
 	if setting := wrongNames[name]; setting != "" {
 		return setting
@@ -80,7 +123,25 @@ func misnamed(name string, rows []setting) string {
 			return rows[i].name
 		}
 	}
+	if source := reportSecret.FindStringSubmatch(name); source != nil {
+		for i := range rows {
+			if strings.HasPrefix(rows[i].name, "REPORTS_"+source[1]+source[2]+"_") {
+				return rows[i].name
+			}
+		}
+	}
 	return ""
+}
+
+// withoutChannels omits the variables of the configured channels that were not loaded.
+func withoutChannels(given map[string]string, configured, loaded []notifyq.Channel) map[string]string {
+	given = maps.Clone(given)
+	for _, channel := range configured {
+		if setting := channelSetting(channel); !slices.Contains(loaded, channel) {
+			maps.DeleteFunc(given, func(name, _ string) bool { return strings.HasPrefix(name+"_", setting+"_") })
+		}
+	}
+	return given
 }
 
 // providerLimit matches a per-provider limit, and captures the channel's setting.
@@ -122,12 +183,14 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 		case limit != nil && unserved[limit[1]]:
 		case meant != "":
 			found = append(found, fmt.Sprintf("unknown environment variable %s; did you mean %s?", name, meant))
+		case safeguardRemedy(base) != "":
+			found = append(found, "unknown environment variable "+name+"; "+safeguardRemedy(base))
 		case limit != nil && known[limit[1]]:
 			found = append(found, "unknown environment variable "+name+"; per-provider limits apply only to the providers of a channel that has several")
 		case strings.HasPrefix(name, "PROVIDER_"):
 			found = append(found, "unknown environment variable "+name+"; per-channel settings apply only to channels listed in CHANNELS")
 		case slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }):
-			found = append(found, "unknown environment variable "+name)
+			found = append(found, "unknown environment variable "+name+"; -help lists the settings")
 		}
 	}
 	slices.Sort(found)
