@@ -7,6 +7,7 @@ import (
 	"flag"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/wire/api"
@@ -74,8 +75,8 @@ func budgetsCommand() command {
 		example: `notifyq budgets set SMS -daily 1000 -reserve 100 -reason "limit the bill"`,
 		prepare: func(flags *flag.FlagSet) run {
 			var b budgetRequest
-			flags.Int64Var(&b.Daily, "daily", 0, "`number` of jobs per day")
-			flags.Int64Var(&b.Reserve, "reserve", 0, "`number` of those that only HIGH jobs may use; unchanged if omitted")
+			flags.Func("daily", "`number` of jobs per day", wholeNumber(&b.Daily))
+			flags.Func("reserve", "`number` of those that only HIGH jobs may use; unchanged if omitted", wholeNumber(&b.Reserve))
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
 				given := map[string]bool{}
@@ -96,6 +97,16 @@ func budgetsCommand() command {
 				return s.setBudget(ctx, args[1], b, !given["reserve"])
 			}
 		},
+	}
+}
+
+// wholeNumber is like flag.Int64Var, whose only error is "parse error".
+func wholeNumber(into *int64) func(string) error {
+	return func(text string) (err error) {
+		if *into, err = strconv.ParseInt(text, 0, 64); err != nil {
+			return errors.New("must be a whole number, such as 1000")
+		}
+		return nil
 	}
 }
 
@@ -144,7 +155,7 @@ func (s *session) changeBudget(ctx context.Context, method, channel, query strin
 	case hasStatus(err, http.StatusNotFound) && body == nil:
 		return &failure{exitNotFound, channel + " has no budget: see notifyq budgets"}
 	case hasStatus(err, http.StatusNotFound):
-		return &failure{exitNotFound, "unknown channel " + channel + ": see notifyq status"}
+		return &failure{exitNotFound, "unknown channel " + channel + ": see notifyq status, or add it to the API's CHANNELS"}
 	case err != nil:
 		return err
 	}

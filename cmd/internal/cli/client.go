@@ -206,6 +206,8 @@ func (p *apiError) Error() string {
 		return p.detail
 	case p.status == http.StatusUnauthorized && p.client.key == "":
 		return "an API key is required: set " + envKey + " or use -key-file"
+	case p.status == http.StatusUnauthorized && strings.Count(p.client.key, ":") >= 2: // an entry of API_KEYS
+		return "the API rejected the key in " + p.client.keyFrom + ": use only the part before the first colon"
 	case p.status == http.StatusUnauthorized:
 		return "the API rejected the key in " + p.client.keyFrom + ": it is invalid, revoked or expired"
 	case p.code == "missing_scope":

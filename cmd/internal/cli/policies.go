@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+	"github.com/notifyq/notifyq/internal/base/suggest"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -89,6 +91,9 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 		if raw, err = s.policyRequest(ctx, given, reason); err == nil {
 			raw, err = s.request(ctx, http.MethodPut, path+query.Encode(), raw, &p)
 		}
+		if err == nil {
+			s.warnOfUnusedCategory(ctx, args[1], query)
+		}
 	case "delete":
 		if err := s.needReason(ctx, reason); err != nil {
 			return err
@@ -107,6 +112,9 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 		return s.object(raw)
 	case action == "set":
 		s.println("Policy stored. " + p.Category + " now uses the " + p.kind() + ".")
+		if p.ExpireAfterSeconds > 0 { // shows a wrong unit
+			s.println("Its jobs expire after " + (time.Duration(p.ExpireAfterSeconds) * time.Second).String() + ".")
+		}
 	case action == "delete":
 		s.println("Policy deleted.")
 	default:
@@ -122,6 +130,27 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 		}
 	}
 	return err
+}
+
+// warnOfUnusedCategory warns if jobs exist, but none that a bounded search finds has the category. The policy is already
+// stored, so a failed search is ignored.
+func (s *session) warnOfUnusedCategory(ctx context.Context, category string, scope url.Values) {
+	var matching, newest api.Page
+	if _, err := s.get(ctx, "/notifications?limit=1&category="+url.QueryEscape(category)+"&"+scope.Encode(), &matching); err != nil || len(matching.Items) > 0 {
+		return
+	}
+	if _, err := s.get(ctx, "/notifications?limit=200&"+scope.Encode(), &newest); err != nil || len(newest.Items) == 0 {
+		return
+	}
+	var used []string
+	for i := range newest.Items {
+		used = append(used, string(newest.Items[i].Category))
+	}
+	remedy := "The policy applies only to jobs with exactly this category."
+	if closest := suggest.Closest(category, used); closest != "" {
+		remedy = fmt.Sprintf("Did you mean %q?", closest)
+	}
+	s.onWarning(fmt.Sprintf("No recent job has the category %q. %s", category, remedy))
 }
 
 func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Values, given string) error {
@@ -146,6 +175,8 @@ func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Val
 	return nil
 }
 
+var likeExpiry = lazyregexp.New(`(?i)^(expir|ttl)`)
+
 // policyRequest adds the reason to the policy's text. Decoding the policy would hide duplicate members from the API.
 func (s *session) policyRequest(ctx context.Context, given string, reason *string) (json.RawMessage, error) {
 	text, err := s.readPayload(given)
@@ -155,6 +186,11 @@ func (s *session) policyRequest(ctx context.Context, given string, reason *strin
 	var members map[string]json.RawMessage
 	if json.Unmarshal(text, &members) != nil || members == nil || members["reason"] != nil {
 		return nil, usageError("-policy: must be a JSON object without a reason")
+	}
+	for name := range members {
+		if name != "expireAfterSeconds" && likeExpiry.MatchString(name) {
+			return nil, usageError(`-policy: unknown member %q; an expiry is given in seconds, as in {"expireAfterSeconds": 600}`, name)
+		}
 	}
 	if err := s.needReason(ctx, reason); err != nil {
 		return nil, err

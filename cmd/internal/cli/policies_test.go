@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,7 +47,7 @@ func TestStaleJobsAreCountedAndCancelled(t *testing.T) {
 func TestOverrideKeepsInheritingItsExpiry(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)
-	l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":600}`, "-reason", "r")
+	require.Contains(t, l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":600}`, "-reason", "r"), "expire after 10m0s")
 	l.ok(t, "policies", "set", "news", "-policy", "{}", "-tenant", "acme", "-reason", "r")
 	for _, format := range []string{"table", "json"} {
 		shown := l.run(t, "policies", "show", "news", "-tenant", "acme", "-o", format).out
@@ -53,4 +55,26 @@ func TestOverrideKeepsInheritingItsExpiry(t *testing.T) {
 	}
 	l.ok(t, "policies", "set", "news", "-policy", `{"expireAfterSeconds":900}`, "-reason", "r")
 	require.Contains(t, l.ok(t, "policies", "show", "news", "-tenant", "acme"), "900 seconds")
+}
+
+func TestMistakesWithStoredSafeguardsNameTheRemedy(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	for line, remedy := range map[string]string{
+		"budgets set SMS -daily 1k":                        "must be a whole number, such as 1000",
+		"budgets set SMS 1000":                             "expected set CHANNEL -daily NUMBER",
+		"limits set acme -daily 1000":                      "must be CHANNEL=N, such as SMS=1000",
+		"limits set acme -daily EMAIL=5,SMS=5":             "repeat the flag for each channel",
+		"limits set acme -rate 100/m":                      "must be a number per second",
+		"limits set acme -horizon 30":                      "must be a duration such as 12h or 730d",
+		"limits set * -rate 1":                             "use -defaults",
+		`policies set login -policy {"expireAfter":"10m"}`: `as in {"expireAfterSeconds": 600}`,
+		`policies set login -policy {"ttl":600}`:           `as in {"expireAfterSeconds": 600}`,
+	} {
+		got := l.run(t, append(strings.Fields(line), "-reason", "r")...)
+		require.Equal(t, exitUsage, got.code, line)
+		require.Contains(t, got.err, remedy, line)
+	}
+	entry := &apiError{status: http.StatusUnauthorized, client: &client{key: "0123456789abcdef:*:read", keyFrom: envKey}}
+	require.ErrorContains(t, entry, "use only the part before the first colon")
 }

@@ -224,7 +224,7 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 			return err == nil
 		}
 	}
-	bind("rate", "maximum `number` of notifications per second", "a number", c.setRate)
+	bind("rate", "maximum `number` of notifications per second", "a number per second, such as 50 or 0.5", c.setRate)
 	bind("backlog", "maximum `number` of unfinished jobs", "a whole number", integer(&c.Backlog))
 	bind("backlog-reserve", "`number` of jobs in the backlog that are kept for HIGH jobs", "a whole number", integer(&c.Reserve))
 	bind("weight", "relative `share` of sending, from 1 to 100", "a whole number", integer(&c.Weight))
@@ -249,7 +249,7 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 		return nil
 	})
 	for member, what := range map[string]string{"daily": "daily quota", "monthly": "monthly quota", "reserve": "part of a quota kept for HIGH jobs,"} {
-		bind(member, what+" as `CHANNEL=N`; can be repeated", "CHANNEL=N, such as SMS=1000", func(text string) bool {
+		bind(member, what+" as `CHANNEL=N`; can be repeated", "CHANNEL=N, such as SMS=1000; repeat the flag for each channel", func(text string) bool {
 			return c.setQuota(member, text)
 		})
 	}
