@@ -102,14 +102,11 @@ var awsKeys = remedy{
 // remedies has a list for each kind of provider. The first match applies.
 var remedies = map[string][]remedy{
 	"smtp": {
+		{codes: "535 5.7.3 5.7.8 5.7.139", text: "check the login in SMTP_URL; with OAuth, check SMTP_TOKEN_SCOPE and that the application may send as that user"},
 		// These replies have no enhanced code, so they may concern the client.
 		{codes: "550 553 554", permanent: true, text: "if the message is right, check the login in SMTP_URL, and that the server relays for this machine"},
 	},
 	"http": {{text: "check the user and password in PROVIDER_URL, and the gateway's account"}},
-	"smtp": {{
-		codes: "535 5.7.3 5.7.8 5.7.139",
-		text:  "check the login in SMTP_URL; with OAuth, check SMTP_TOKEN_SCOPE and that the application may send as that user",
-	}},
 	"resend": {
 		{codes: "401 missing_api_key invalid_api_key restricted_api_key suspended_api_key invalid_permission", text: "RESEND_API_KEY must be a key (re_…) with sending access"},
 		{codes: "daily_quota_exceeded monthly_quota_exceeded", text: "wait for the quota, or raise it in Resend"},
