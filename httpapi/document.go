@@ -3,6 +3,7 @@ package httpapi
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"reflect"
 	"slices"
@@ -55,6 +56,7 @@ func newDocument() *huma.OpenAPI {
 	return &huma.OpenAPI{
 		OpenAPI: "3.1.0",
 		Info:    &huma.Info{Title: "notifyq", Version: "1", Description: about},
+		Servers: []*huma.Server{{URL: "/", Description: "The server of this document"}},
 		Tags: []*huma.Tag{
 			{Name: tagNotifications},
 			{Name: tagRedrives},
@@ -74,6 +76,7 @@ func newDocument() *huma.OpenAPI {
 					"request.",
 			}},
 		},
+		OnAddOperation: []huma.AddOpFunc{adjustForGenerators},
 	}
 }
 
@@ -298,6 +301,55 @@ func allowNull(s *huma.Schema) {
 
 func anyOf(schemas ...*huma.Schema) *huma.Schema { return &huma.Schema{AnyOf: schemas} }
 
+// documentGeneralType is for an anyOf that admits every value of s's type. It adds a oneOf that says just that, so the same
+// values stay valid. ogen cannot generate alternatives that overlap, but it ignores an anyOf beside a oneOf.
+func documentGeneralType(s *huma.Schema) { s.OneOf = []*huma.Schema{{Type: s.Type}} }
+
+// adjustForGenerators prepares the bodies of an operation for generated clients.
+func adjustForGenerators(document *huma.OpenAPI, op *huma.Operation) {
+	if op.RequestBody != nil {
+		for _, content := range op.RequestBody.Content {
+			walk(document.Components.Schemas, content.Schema, documentFractions)
+		}
+	}
+	for _, response := range op.Responses {
+		for _, content := range response.Content {
+			walk(document.Components.Schemas, content.Schema, allowNewMembers)
+		}
+	}
+}
+
+// documentFractions makes ogen send a time with its fraction of a second. Otherwise, a request that repeats the until of a
+// dry run would miss the newest jobs.
+func documentFractions(s *huma.Schema) {
+	if s.Format == "date-time" {
+		s.Extensions = map[string]any{"x-ogen-time-format": time.RFC3339Nano}
+	}
+}
+
+// allowNewMembers keeps a validating client working when a later version adds a member to a response. It does not set true,
+// for which oapi-codegen would add a map to a struct that is comparable now.
+func allowNewMembers(s *huma.Schema) {
+	if s.AdditionalProperties == false {
+		s.AdditionalProperties = nil
+	}
+}
+
+// walk calls visit for s and for every schema that it contains or refers to, possibly more than once.
+func walk(r huma.Registry, s *huma.Schema, visit func(*huma.Schema)) {
+	if s == nil {
+		return
+	}
+	if s.Ref != "" {
+		s = r.SchemaFromRef(s.Ref)
+	}
+	visit(s)
+	values, _ := s.AdditionalProperties.(*huma.Schema)
+	for _, inner := range slices.Concat(slices.Collect(maps.Values(s.Properties)), s.AnyOf, s.OneOf, []*huma.Schema{s.Items, values}) {
+		walk(r, inner, visit)
+	}
+}
+
 const aboutWebhooks = "Sent to the operator's webhook and to tenants' endpoints, if the event is enabled for them. Delivery is at least " +
 	"once and unordered. The job's tenant, channel, idempotencyKey, group, category and reason are omitted if they are empty. The " +
 	"operator's webhook gets them for a sent, failed or dead-lettered job only with WEBHOOK_EVENT_DETAILS."
@@ -311,6 +363,7 @@ func (a *apiHandler) documentWebhooks() {
 		webhooks[topic] = &huma.PathItem{Post: &huma.Operation{
 			OperationID: "on-" + strings.NewReplacer(".", "-", "_", "-").Replace(topic), Summary: summary, Description: aboutWebhooks,
 			Tags: []string{tagWebhooks}, Parameters: webhookHeaders(),
+			Security:    []map[string][]string{}, // the signature takes the place of a credential
 			RequestBody: &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{"application/json": {Schema: body}}},
 			Responses: map[string]*huma.Response{
 				statusText(http.StatusOK):   {Description: "Any 2xx status acknowledges the event. After other statuses, it is sent again"},

@@ -1,7 +1,9 @@
 package httpapi_test
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"net/http"
 	"regexp"
@@ -9,11 +11,24 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/fstest"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/dev/demo"
+	"github.com/notifyq/notifyq/internal/server/health"
+	"github.com/notifyq/notifyq/internal/server/sampler"
+	"github.com/notifyq/notifyq/internal/server/scrape"
 	"github.com/notifyq/notifyq/internal/server/standalone"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/metrics"
+	"github.com/notifyq/notifyq/reports"
+	"github.com/notifyq/notifyq/templates"
 )
 
 func everything(c *standalone.Config) {
@@ -206,6 +221,195 @@ func TestResponsesMatchSchemas(t *testing.T) {
 	fits("Channel", s.post(t, "/channels/SMS/pause", "").body)
 	fits("Problem", s.get(t, "/notifications/x").body)
 	fits("Problem", s.do(t, http.MethodDelete, "/notifications/"+failed, "").body)
+}
+
+// visitSchemas calls visit for s and for the schemas that it contains or refers to. at names their place.
+func visitSchemas(r huma.Registry, at string, s *huma.Schema, visit func(at string, s *huma.Schema)) {
+	if s == nil {
+		return
+	}
+	if s.Ref != "" {
+		at, s = s.Ref, r.SchemaFromRef(s.Ref)
+	}
+	visit(at, s)
+	for name, member := range s.Properties {
+		visitSchemas(r, at+"."+name, member, visit)
+	}
+	alternatives := s.OneOf
+	if alternatives == nil { // as ogen does
+		alternatives = s.AnyOf
+	}
+	values, _ := s.AdditionalProperties.(*huma.Schema)
+	for _, inner := range append([]*huma.Schema{s.Items, values}, alternatives...) {
+		visitSchemas(r, at, inner, visit)
+	}
+}
+
+// This test checks what the generators need without running them, which .ci/clients does.
+func TestDocumentSuitsClientGenerators(t *testing.T) {
+	t.Parallel()
+	d := serveEverything(t, 0).serves.OpenAPI()
+	registry := d.Components.Schemas
+	distinctTypes := func(at string, s *huma.Schema) {
+		if s.OneOf != nil || s.AnyOf == nil {
+			return
+		}
+		seen := map[string]bool{}
+		for _, alternative := range s.AnyOf {
+			if alternative.Ref != "" {
+				alternative = registry.SchemaFromRef(alternative.Ref)
+			}
+			assert.False(t, seen[alternative.Type] || alternative.Type == "", "ogen cannot tell the alternatives of %s apart", at)
+			seen[alternative.Type] = true
+		}
+	}
+	inRequest := func(at string, s *huma.Schema) {
+		distinctTypes(at, s)
+		if s.Format == "date-time" {
+			assert.Equal(t, time.RFC3339Nano, s.Extensions["x-ogen-time-format"], "ogen would round %s down", at)
+		}
+	}
+	inResponse := func(at string, s *huma.Schema) {
+		distinctTypes(at, s)
+		assert.NotEqual(t, false, s.AdditionalProperties, "ogen would reject a new member of %s", at)
+	}
+	for _, item := range slices.Concat(slices.Collect(maps.Values(d.Paths)), slices.Collect(maps.Values(d.Webhooks))) {
+		for _, op := range []*huma.Operation{item.Get, item.Post, item.Put, item.Patch, item.Delete} {
+			if op == nil {
+				continue
+			}
+			assert.NotNil(t, op.Security, op.OperationID)
+			if op.Path == "" { // a webhook
+				visitSchemas(registry, op.OperationID, op.RequestBody.Content["application/json"].Schema, inResponse)
+				continue
+			}
+			if op.RequestBody != nil {
+				for _, content := range op.RequestBody.Content {
+					visitSchemas(registry, op.OperationID, content.Schema, inRequest)
+				}
+			}
+			for status, response := range op.Responses {
+				assert.NotEmpty(t, response.Content, "%s has no body for %s", op.OperationID, status)
+				for _, content := range response.Content {
+					visitSchemas(registry, op.OperationID, content.Schema, inResponse)
+				}
+				if stream := response.Content["text/event-stream"]; stream != nil {
+					assert.Equal(t, true, stream.Extensions["x-ogen-raw-response"], "ogen would wait for the end of %s", op.OperationID)
+				}
+			}
+		}
+	}
+	for scheme := range d.Components.SecuritySchemes {
+		if s := registry.Map()[strings.ToUpper(scheme[:1])+scheme[1:]]; s != nil {
+			assert.NotEmpty(t, s.Extensions["x-ogen-name"], "ogen would give a schema the name of the security scheme %s", scheme)
+		}
+	}
+	assert.NotEmpty(t, d.Servers)
+}
+
+// requireDocumented checks a JSON text against its schema, which must also list every member.
+func requireDocumented(t *testing.T, r huma.Registry, s *huma.Schema, text string) {
+	t.Helper()
+	require.NotNil(t, s, text)
+	require.Empty(t, schemaErrors(t, r, s, text), text)
+	if s.Ref != "" {
+		s = r.SchemaFromRef(s.Ref)
+	}
+	var members map[string]json.RawMessage
+	if s.Properties != nil && json.Unmarshal([]byte(text), &members) == nil {
+		for name, value := range members {
+			require.Contains(t, s.Properties, name)
+			requireDocumented(t, r, s.Properties[name], string(value))
+		}
+	}
+}
+
+// requireAllMembers checks that a JSON object has exactly the members of a named schema.
+func requireAllMembers(t *testing.T, r huma.Registry, name, object string) {
+	t.Helper()
+	requireDocumented(t, r, r.Map()[name], object)
+	var members map[string]json.RawMessage
+	require.NoError(t, json.Unmarshal([]byte(object), &members))
+	require.ElementsMatch(t, slices.Collect(maps.Keys(r.Map()[name].Properties)), slices.Collect(maps.Keys(members)))
+}
+
+func TestTemplatedPayloadIsDocumented(t *testing.T) {
+	t.Parallel()
+	registry := serve(t, nil).serves.OpenAPI().Components.Schemas
+	const reference = `{"name": "mention", "locale": "de-CH", "data": {"n": 1}, "dataJSON": "{\"n\": 1}",
+		"user": {"id": "u1", "name": "Ann", "lenient": false}}`
+	const payload = `{"$notifyqTemplate": ` + reference + `}`
+	requireAllMembers(t, registry, "TemplateReference", reference)
+	requireAllMembers(t, registry, "TemplatedMessage", payload)
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{"mention/sms.tmpl": {Data: []byte("{{.User.Name}} has {{.Data.n}}")}}})
+	require.NoError(t, err)
+	delivery := notifyq.Delivery{Channel: notifyq.ChannelSMS, Payload: []byte(payload)}
+	require.NoError(t, set.Prepare(t.Context(), &delivery))
+	require.JSONEq(t, `{"text": "Ann has 1"}`, string(delivery.Payload))
+
+	for _, owner := range []string{"Notification", "Fallback"} {
+		member := registry.Map()[owner].Properties["payload"]
+		require.True(t, slices.ContainsFunc(member.AnyOf, func(s *huma.Schema) bool { return strings.HasSuffix(s.Ref, "/TemplatedMessage") }), owner)
+		for _, text := range []string{payload, `{"subject": "Hi", "text": "Hi"}`, `{"own": 1}`, `[1]`, `"text"`} {
+			require.Empty(t, schemaErrors(t, registry, member, text), text)
+		}
+	}
+}
+
+func TestMountedHandlersMatchTheDocument(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	database := health.Server{Pool: health.Pool{Pool: db.Pool}}
+	checker := health.New(health.Config{Database: database, Schema: db.Schema, Note: "a note"})
+	s := serveOn(t, db, func(c *standalone.Config) {
+		receiver, err := demo.NewReceiver(db.Pool, demo.ReceiverConfig{Schema: db.Schema})
+		require.NoError(t, err)
+		require.NoError(t, receiver.Setup(t.Context()))
+		samples := sampler.For(c.Client, c.Logger)
+		samples.Take(t.Context())
+		c.Metrics, err = scrape.New(metrics.Config{Client: samples})
+		require.NoError(t, err)
+		secrets := []string{vendorSecret}
+		c.Reports, err = reports.New(reports.Config{Client: c.Client, GenericTokens: secrets, SMTPTokens: secrets})
+		require.NoError(t, err)
+		c.Health, c.Demo = checker, receiver
+	})
+	d := s.serves.OpenAPI()
+	registry := d.Components.Schemas
+	check := func(status int, method, path, body string, header ...string) string {
+		t.Helper()
+		a := s.do(t, method, path, body, append(header, bearer(vendorSecret)...)...)
+		require.Equal(t, status, a.status, a.body)
+		require.Contains(t, d.Paths, path)
+		mediaType, _, _ := strings.Cut(a.header.Get("Content-Type"), ";")
+		content := cmp.Or(d.Paths[path].Get, d.Paths[path].Post).Responses[strconv.Itoa(status)].Content
+		require.Contains(t, content, mediaType, path)
+		if mediaType == "application/json" {
+			requireDocumented(t, registry, content[mediaType].Schema, a.body)
+		}
+		return a.body
+	}
+	for _, path := range []string{"/health", "/livez", "/readyz", "/metrics"} {
+		check(http.StatusOK, http.MethodGet, path, "")
+	}
+	check(http.StatusOK, http.MethodGet, "/metrics", "", "Accept", "application/json")
+	checker.Drain()
+	check(http.StatusServiceUnavailable, http.MethodGet, "/readyz", "")
+	check(http.StatusOK, http.MethodPost, "/webhooks/mock", "{}", "X-Webhook-Event-Id", uuid.NewString())
+	check(http.StatusOK, http.MethodPost, "/reports/smtp", "From: ann@example.test\r\nSubject: Away\r\n\r\nBack soon.", "Content-Type", "message/rfc822")
+
+	generic := d.Paths["/reports/generic"].Post.RequestBody.Content["application/json"]
+	check(http.StatusOK, http.MethodPost, "/reports/generic", string(generic.Example.(json.RawMessage)))
+	job := s.made(t, "reported", "ann@example.test")
+	for _, kind := range registry.Map()["GenericReport"].Properties["kind"].Enum {
+		report := fmt.Sprintf(`{"kind": %q, "jobId": %q, "address": "ann@example.test", "channel": "EMAIL", "providerId": "m-1", "provider": "own",
+			"list": "news", "eventId": %[1]q, "at": "2026-01-31T09:00:00Z", "code": "5.1.1", "detail": "Unknown", "suppressForSeconds": 0}`, kind, job)
+		requireAllMembers(t, registry, "GenericReport", report)
+		requireDocumented(t, registry, generic.Schema, "["+report+"]")
+		require.Contains(t, check(http.StatusOK, http.MethodPost, "/reports/generic", "["+report+"]"), `"stored":1`, kind)
+	}
+	kinds := inSources(t, `\bReport\w+ +ReportKind = "(\w+)"`, "../*.go")
+	require.ElementsMatch(t, kinds, registry.Map()["GenericReport"].Properties["kind"].Enum)
 }
 
 func TestDocsPageLoadsNoExternalResources(t *testing.T) {

@@ -86,7 +86,10 @@ func (a *apiHandler) documentForEndUsers(e endpoint, stream bool) *huma.Operatio
 	op.Description, op.Security = e.op.Description, []map[string][]string{{userScheme: {}}}
 	if stream {
 		ok := op.Responses[statusText(http.StatusOK)]
-		ok.Content = map[string]*huma.MediaType{"text/event-stream": {Schema: &huma.Schema{Type: huma.TypeString}}}
+		ok.Content = map[string]*huma.MediaType{"text/event-stream": {
+			Schema:     &huma.Schema{Type: huma.TypeString},
+			Extensions: map[string]any{"x-ogen-raw-response": true}, // ogen would wait for the end of the stream
+		}}
 	}
 	return op
 }

@@ -112,6 +112,7 @@ func newAPI(cfg Config) *apiHandler {
 		a.add(e)
 	}
 	a.documentCodes()
+	a.documentCustomPayloads()
 	a.documentWebhooks()
 	return a
 }

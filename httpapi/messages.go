@@ -62,6 +62,26 @@ type pushSubscriptionBody struct {
 	Keys           map[string]string `json:"keys,omitempty" doc:"Must contain p256dh and auth"`
 }
 
+// templatedMessageBody documents the payload that package templates renders.
+type templatedMessageBody struct {
+	_        struct{}              `additionalProperties:"true"`
+	Template templateReferenceBody `json:"$notifyqTemplate" doc:"Renders the message from one of the server's templates. The payload's other members, such as attachments, are kept"`
+}
+
+type templateReferenceBody struct {
+	Name     string           `json:"name" minLength:"1" maxLength:"255" example:"billing/invoice" doc:"The template's directory"`
+	Locale   string           `json:"locale,omitempty" maxLength:"64" example:"de-CH" doc:"A language tag, which selects the file in the nearest language"`
+	Data     jsonObject       `json:"data,omitempty" doc:"The template's variables"`
+	DataJSON contentSchema    `json:"dataJSON,omitempty" doc:"Instead of data: the object as a string, so that one content reference can hold all variables"`
+	User     templateUserBody `json:"user,omitempty" doc:"What the template sees as .User"`
+}
+
+type templateUserBody struct {
+	ID      string `json:"id,omitempty"`
+	Name    string `json:"name,omitempty"`
+	Lenient bool   `json:"lenient,omitempty" doc:"Accepts the job even if it cannot be rendered. It then waits for a template that fits it"`
+}
+
 type contentReferenceBody struct {
 	Ref contentPartsSchema `json:"$contentRef" doc:"The ID of stored content, or IDs and texts to concatenate"`
 }
@@ -82,8 +102,23 @@ type (
 )
 
 func (payloadSchema) Schema(r huma.Registry) *huma.Schema {
-	other := &huma.Schema{Description: "Any JSON value that the channel's provider accepts"}
-	return anyOf(component[emailMessageBody](r), component[smsMessageBody](r), component[pushMessageBody](r), other)
+	return anyOf(component[emailMessageBody](r), component[smsMessageBody](r), component[pushMessageBody](r), component[templatedMessageBody](r))
+}
+
+// documentCustomPayloads lets payloads be any JSON value. Each has its own schema for that, to keep the Go name that
+// oapi-codegen gave it in earlier releases.
+func (a *apiHandler) documentCustomPayloads() {
+	schemas := a.huma.OpenAPI().Components.Schemas.Map()
+	for _, owner := range []string{"Notification", "Fallback"} {
+		name := "Custom" + owner + "Payload"
+		schemas[name] = &huma.Schema{
+			Description: "Any JSON value that the channel's provider accepts",
+			Extensions:  map[string]any{"x-go-name": owner + "Payload3"},
+		}
+		payload := schemas[owner].Properties["payload"]
+		payload.AnyOf = append(payload.AnyOf, &huma.Schema{Ref: "#/components/schemas/" + name})
+		documentGeneralType(payload)
+	}
 }
 
 func (addressSchema) Schema(r huma.Registry) *huma.Schema {

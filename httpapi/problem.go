@@ -261,6 +261,7 @@ func (a *apiHandler) documentCodes() {
 		code.Description = "A ProblemCode. Future versions may add codes, so accept any string"
 		code.AnyOf = []*huma.Schema{{Ref: "#/components/schemas/ProblemCode"}, {Type: huma.TypeString}}
 		code.Extensions = map[string]any{"x-go-type": "string"} // oapi-codegen would generate a union
+		documentGeneralType(code)
 	}
 }
 

@@ -224,6 +224,12 @@ type userToken struct {
 	ExpiresAt wire.Time `json:"expiresAt"`
 }
 
+// TransformSchema gives ogen another name for the type, because it also calls the security scheme UserToken.
+func (userToken) TransformSchema(_ huma.Registry, s *huma.Schema) *huma.Schema {
+	s.Extensions = map[string]any{"x-ogen-name": "CreatedUserToken"}
+	return s
+}
+
 func (s server) createToken(ctx context.Context, c *route.Call) (any, error) {
 	body := createUserToken{LifetimeSeconds: route.InSeconds(time.Hour)}
 	if err := c.Decode(&body); err != nil {

@@ -114,6 +114,9 @@ func TestOpenAPIDocumentCoversTheWholeProcess(t *testing.T) {
 	_, _, text := exchange(t, http.MethodGet, base+"/metrics", "")
 	require.NotContains(t, text, `route="other"`)
 	for path := range document {
+		if strings.HasPrefix(path, "/reports/") { // the document also describes two providers under their own paths
+			path = "/reports/{provider}"
+		}
 		if path != "/metrics" { // not counted until this scrape ends
 			require.Contains(t, text, `route="`+path+`"`)
 		}
