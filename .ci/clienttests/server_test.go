@@ -1,4 +1,5 @@
-// Package clients_test calls notifyq-api with generated clients. It compiles only in the module that .ci/clients creates.
+// Package clients_test calls notifyq-api with generated clients. The files with the build tag compile only in the module
+// that .ci/clients creates.
 package clients_test
 
 import (
