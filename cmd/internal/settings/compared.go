@@ -85,13 +85,9 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 		for _, name := range names {
 			maps.Copy(values, s.accountValues(name))
 		}
-	} else if slices.Contains(names, "twilio") && s.TwilioStatusURL() != "" { // the API expects reports that workers must request
-		values[twilioCallbacks] = "true"
 	}
 	return values
 }
-
-const twilioCallbacks = "TWILIO_STATUS_URL or REPORTS_TWILIO_TOKEN"
 
 // identity matches the provider settings that choose the sender or the account. Credentials, regions and URLs may differ.
 var identity = regexp.MustCompile(`_(FROM|DOMAIN|ACCOUNT_SID|PROJECT_ID|STREAM|CONFIGURATION_SET|TYPE|TOPIC|DEDUPLICATES)$`)
@@ -108,7 +104,7 @@ func (s Settings) accountValues(provider string) map[string]string {
 		}
 	}
 	if kind == "twilio" { // without a callback URL, Twilio sends no reports
-		values[prefix+twilioCallbacks] = strconv.FormatBool(cmp.Or(own.Vendors["TWILIO_STATUS_URL"], own.TwilioStatusURL()) != "")
+		values[prefix+"TWILIO_STATUS_URL or REPORTS_TWILIO_TOKEN"] = strconv.FormatBool(cmp.Or(own.Vendors["TWILIO_STATUS_URL"], own.TwilioStatusURL()) != "")
 	}
 	return values
 }

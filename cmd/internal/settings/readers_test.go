@@ -62,7 +62,6 @@ func TestCommonWrongNamesProduceWarnings(t *testing.T) {
 func TestComparedSettingsDifferOnlyIfMessagesWould(t *testing.T) {
 	t.Parallel()
 	const smtp = "PROVIDER=smtp SMTP_URL=smtp://u:canary@localhost "
-	const twilio, twilioToken = viaTwilio + " PUBLIC_URL=https://h.example", " REPORTS_TWILIO_TOKEN=0123456789abcdef0123456789abcdef"
 	for _, c := range []struct {
 		role                Role // of the other process
 		worker, other, want string
@@ -88,9 +87,6 @@ func TestComparedSettingsDifferOnlyIfMessagesWould(t *testing.T) {
 		{RoleWorker, "USERS=true", "USERS=true USERS_RETENTION_DAYS=7", "USERS_RETENTION_DAYS"},
 		{RoleAPI, smtp + "SMTP_FROM=a@a.example EMAIL_SENDERS=a.example", "", ""},
 		{RoleAPI, "", "EMAIL_SENDERS=a.example", "EMAIL_SENDERS"},
-		{RoleAPI, twilio, twilio + twilioToken, twilioCallbacks},
-		{RoleAPI, twilio + twilioToken, twilio + twilioToken, ""},
-		{RoleAPI, twilio, twilio, ""},
 	} {
 		worker, _ := loadFields(t, RoleWorker, c.worker)
 		other, _ := loadFields(t, c.role, c.other)
