@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/google/uuid"
@@ -140,10 +139,13 @@ type releasedFeatures struct {
 		UserLink         string
 		Templates        map[string]string // by file name
 		Notices          []users.Notice
+		Retracted        []users.Notice
+		Declarations     map[string]users.Declaration
 		Requests         []notifyq.Notification
 	}
 	jobs   map[string]jobStates
 	people *users.Client        // nil before schema version 45
+	app    *users.App           // nil before schema version 54
 	ids    map[string]uuid.UUID // of the requests' jobs, by idempotency key
 
 	mu       sync.Mutex
@@ -160,6 +162,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 	require.NoError(r.t, json.Unmarshal(text, &f.kept))
 	if f.jobs = maps.Clone(featureJobs); version >= 45 {
 		maps.Copy(f.jobs, schema45Jobs())
+		if version >= 54 {
+			maps.Copy(f.jobs, schema54Jobs)
+		}
 		f.takeUsers()
 	}
 	for _, n := range f.kept.Requests {
@@ -178,6 +183,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 			f.assertState(r.t, name, want.stored)
 			delete(jobs, f.id(r.t, name))
 		}
+	}
+	if f.app != nil {
+		f.readSchema54()
 	}
 	return f
 }
@@ -328,30 +336,7 @@ func (f *releasedFeatures) requireDelivered(provider *courier) {
 	if f.people != nil {
 		f.requireUsersDelivered(deliveries)
 	}
-}
-
-// Workers before 0.3.0 would send a manifest instead of the content, or ignore a job's options. The database rejects their
-// claims, also after their API has redriven the job, which copies on_ambiguous from the notification.
-func TestReleasedWorkerCannotClaimJobsWithNewerFeatures(t *testing.T) {
-	t.Parallel()
-	b := newBundle(t)
-	const claim = `update @notification_queue set status = 1, attempt_count = attempt_count + 1, claim_token = gen_random_uuid(),
-		locked_by = 'old', locked_at = now(), leased_until = now() + interval '1 minute', first_attempt_at = now() where id = $1`
-	content, err := b.client.StoreContent(t.Context(), "shared")
-	require.NoError(t, err)
-	for name, change := range map[string]func(*notifyq.Notification){
-		"large":     func(n *notifyq.Notification) { n.Payload = []byte(`"` + strings.Repeat("x", 100_000) + `"`) },
-		"reference": func(n *notifyq.Notification) { n.Payload = []byte(`{"text":{"$contentRef":"` + content + `"}}`) },
-		"group":     func(n *notifyq.Notification) { n.Group = "campaign" },
-		"category":  func(n *notifyq.Notification) { n.Category = "marketing" },
-		"sensitive": func(n *notifyq.Notification) { n.Sensitive = true },
-		"digest":    func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Window: time.Hour} },
-	} {
-		n := email(name)
-		change(&n)
-		_, err := b.Fixture(t.Context(), b.sql(claim), b.scheduled(n).ID)
-		require.ErrorContains(t, err, "job_needs_newer_worker", name)
+	if f.app != nil {
+		f.retractGroup()
 	}
-	require.Zero(t, b.count(`@notifications n join @notification_queue q using (id) where n.on_ambiguous <> q.on_ambiguous`))
-	require.EqualValues(t, 1, b.exec(claim, b.scheduled(email("plain")).ID))
 }

@@ -35,6 +35,9 @@ func migrateAndDeliver(t *testing.T, name string, version int, age time.Duration
 	if version >= 45 {
 		r.requireRows(schema45Rows)
 	}
+	if version >= 54 {
+		r.requireRows(schema54Rows)
+	}
 	r.migrateFrom(version)
 	r.shadowClockInFunctions()
 	jobs := r.read()
@@ -364,14 +367,14 @@ func (r *released) requireDelivered(before map[uuid.UUID]notifyq.Job, provider *
 	}
 }
 
-// settle waits until nothing is due or under way, except for the tenants whose limits keep due jobs waiting.
+// settle waits until nothing is due or under way, except for the tenants and the channel whose limits keep due jobs waiting.
 func (r *released) settle() {
 	r.t.Helper()
 	require.Eventually(r.t, func() bool {
 		var left int
 		err := r.Pool.QueryRow(context.WithoutCancel(r.t.Context()), r.sql(`select
 			(select count(*) from @notification_queue where status = 1
-				or next_attempt_at <= statement_timestamp() and coalesce(tenant, '') not in ('paused', 'metered')) +
+				or next_attempt_at <= statement_timestamp() and coalesce(tenant, '') not in ('paused', 'metered') and channel <> 'budgeted') +
 			(select count(*) from @redrives where ended_at is null) +
 			(select count(*) from @outbox_events where published_at is null and parked_at is null)`)).Scan(&left)
 		return err == nil && left == 0

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing/fstest"
 
@@ -106,8 +108,12 @@ func (f *releasedFeatures) takeUsers() {
 	}
 	set, err := templates.New(templates.Config{FS: files})
 	require.NoError(f.t, err)
-	f.people, err = users.New(f.Pool, f.client, users.Config{Templates: set, URL: "https://notify.example.test"})
+	cfg := users.Config{Templates: set, URL: "https://notify.example.test"}
+	f.people, err = users.New(f.Pool, f.client, cfg)
 	require.NoError(f.t, err)
+	if f.kept.Declarations != nil {
+		f.declareAgain(cfg)
+	}
 
 	for name := range f.jobs {
 		if parts := strings.Split(name, "/"); len(parts) == 3 && !strings.Contains(name, " ") {
@@ -157,7 +163,7 @@ func (f *releasedFeatures) turnedOff(user string) (off []string) {
 	f.t.Helper()
 	preferences, err := f.people.ForTenant("acme").Preferences(f.t.Context(), user)
 	require.NoError(f.t, err)
-	require.Len(f.t, preferences, 8)
+	require.Len(f.t, preferences, 8+2*len(f.kept.Declarations)) // each declaration has two channels
 	for _, p := range preferences {
 		if !p.Enabled {
 			off = append(off, p.Category+" "+string(p.Channel))
@@ -240,4 +246,197 @@ func (f *releasedFeatures) requireUsersDelivered(deliveries map[uuid.UUID]notify
 	f.people.Handler().ServeHTTP(response, click)
 	require.Equal(f.t, http.StatusOK, response.Code, "a link that the release sent still works")
 	assert.Contains(f.t, f.turnedOff("ann"), "receipt EMAIL")
+}
+
+// schema54Rows are the additional cases that a fixture of schema version 54 or later must contain. See also schema54Jobs.
+var schema54Rows = map[string]string{
+	"a budget":                   `@tenant_limits where budgets is not null`,
+	"a budget's usage":           `(select tenant from @tenant_usage union all select tenant from @tenant_usage_log) u where tenant = chr(10)`,
+	"a deleted budget":           `@operations where what = 'delete_budget'`,
+	"an override's expiry":       `@category_policies where override and expire_after_seconds is not null`,
+	"a declaration":              `@operations where actor = 'users.Open'`,
+	"an export of a user":        `@operations where user_ref is not null`,
+	"a scheduled item":           `@user_notices where scheduled_content is not null`,
+	"a retracted notice":         `@user_notices where retracted_at is not null`,
+	"a retraction's mark":        `@user_notices where category = ''`,
+	"a retraction in flight":     `@notification_queue where cancel_reason = 'retracted'`,
+	"a sensitive notice":         `@user_notices where sensitive_hash is not null`,
+	"a user who got nothing":     `@user_notices where strpos(key, chr(10)) > 0`,
+	"a whole channel turned off": `@user_preferences where category = '' and not enabled`,
+	"a dead device":              `@user_contacts where dead_at is not null`,
+	"a fallback of two devices":  `@notifications where cardinality(shared_primaries) = 2`,
+	"a printed unread count":     `@notifications where unread_items is not null`,
+	"a rendering":                `@notification_outcomes where rendering is not null`,
+}
+
+// schema54Jobs are the jobs that a fixture of schema version 54 or later has besides schema45Jobs.
+var schema54Jobs = map[string]jobStates{
+	// The budget is four jobs a day, and one of them is reserved.
+	"budget-sent":        {"SENT", "", ""},
+	"budget-sent-globex": {"SENT", "", ""},
+	"budget-in-flight":   {"PROCESSING", "SENT", ""},
+	"budget-waiting":     {"PENDING", "PENDING channel_budget", "SENT"},
+	"budget-reserve":     {"PENDING", "SENT", ""},
+
+	"expiry-ended":    {"FAILED expired", "", ""},
+	"expiry-waiting":  {"PENDING", "FAILED expired", ""},
+	"expiry-own":      {"PENDING", "SENT", "FAILED expired"},
+	"expiry-override": {"PENDING", "SENT", "FAILED expired"},
+	"not-allowed":     {"FAILED not_allowed", "SENT", ""},
+
+	"opt-out-imported": {"PENDING", "CANCELLED suppressed", ""},
+	"opt-out-channel":  {"PENDING", "CANCELLED suppressed", ""},
+	"opt-out-erased":   {"PENDING", "CANCELLED suppressed", ""},
+
+	// These would expire if users.Open undid the operator's change of their policy.
+	"scheduled-soon/hana/EMAIL":  {"PENDING", "SENT", ""},
+	"scheduled-later/hana/EMAIL": {"PENDING", "PENDING not_due", "SENT"},
+	"secret/hana/EMAIL":          {"PENDING", "SENT", ""},
+
+	"grouped/hana/EMAIL":            {"SENT", "", ""},
+	"retracted-key/hana/EMAIL":      {"CANCELLED retracted", "", ""},
+	"retracted-group/hana/EMAIL":    {"CANCELLED retracted", "", ""},
+	"retracted-in-flight/lea/EMAIL": {"PROCESSING", "CANCELLED retracted", ""},
+
+	"alert-sent/hana/PUSH":          {"SENT", "", ""},
+	"alert-sent/hana/PUSH fallback": {"CANCELLED fallback_unused", "", ""},
+	// The first device was removed, but the second one makes their fallback unnecessary.
+	"alert-waiting/hana/PUSH.ios":          {"PENDING", "CANCELLED no_contact", ""},
+	"alert-waiting/hana/PUSH":              {"PENDING", "SENT", ""},
+	"alert-waiting/hana/PUSH.ios fallback": {"PENDING", "CANCELLED fallback_unused", ""},
+}
+
+// declareAgain starts the application with the release's declarations, which must not undo the operator's changes.
+func (f *releasedFeatures) declareAgain(cfg users.Config) {
+	f.t.Helper()
+	ctx := f.t.Context()
+	var err error
+	f.app, err = users.Open(ctx, f.Pool, users.Setup{
+		Config: cfg, Client: notifyq.ClientConfig{Schema: f.Schema, Logger: slog.New(slog.DiscardHandler)}, Categories: f.kept.Declarations,
+		Remote: map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: nil, notifyq.ChannelSMS: nil, notifyq.ChannelPush: nil},
+	})
+	require.NoError(f.t, err)
+	categories, err := f.people.Categories(ctx)
+	require.NoError(f.t, err)
+	assert.Equal(f.t, "Your alerts", categories["alert"].Title)
+	reminder, err := f.client.Policies().Get(ctx, "reminder")
+	require.NoError(f.t, err)
+	assert.Zero(f.t, reminder.ExpireAfter)
+}
+
+// readSchema54 reads what schema version 54 added through the public API, before any worker runs.
+func (f *releasedFeatures) readSchema54() {
+	f.t.Helper()
+	f.readBudgets()
+	f.repeatNotices()
+	f.readScheduledItems()
+	f.readProfiles()
+	f.replayPreference()
+
+	revealed, err := f.app.Queue.Reveal(f.t.Context(), f.ids["alert-sent/hana/PUSH"], operator)
+	require.NoError(f.t, err)
+	assert.Equal(f.t, "unchanged", revealed.TemplateState)
+	assert.Empty(f.t, revealed.Notes)
+	assert.JSONEq(f.t, `{"title":"1 unread","body":"alert-sent"}`, string(revealed.Message))
+}
+
+func (f *releasedFeatures) readBudgets() {
+	f.t.Helper()
+	states, err := f.client.ChannelStates(f.t.Context())
+	require.NoError(f.t, err)
+	used := map[notifyq.Budget]int64{}
+	for _, state := range states {
+		if state.Budget.Daily > 0 {
+			used[state.Budget] = state.BudgetUsed
+		}
+	}
+	want := int64(3)
+	if f.age == tenYears {
+		want = 1 // the job in flight
+	}
+	assert.Equal(f.t, map[notifyq.Budget]int64{{Daily: 4, Reserve: 1}: want}, used)
+}
+
+// repeatNotices checks that the release's retractions and its hash of a sensitive notice still apply.
+func (f *releasedFeatures) repeatNotices() {
+	f.t.Helper()
+	ctx, acme := f.t.Context(), f.people.ForTenant("acme")
+	require.Len(f.t, f.kept.Retracted, 4)
+	for _, n := range f.kept.Retracted {
+		n.To = []string{"ben"} // he has no record of the notice, so only the retraction's mark can stop it
+		result, err := acme.Notify(ctx, n)
+		require.NoError(f.t, err, n.Key)
+		assert.Equal(f.t, users.Result{Unreached: n.To, Retracted: true}, result, n.Key)
+	}
+	secret := f.kept.Notices[slices.IndexFunc(f.kept.Notices, func(n users.Notice) bool { return n.Sensitive })]
+	secret.Data = []byte(`{"author":"Zoë","comment":"another secret"}`)
+	_, err := acme.Notify(ctx, secret)
+	require.ErrorIs(f.t, err, notifyq.ErrKeyReused)
+}
+
+// readScheduledItems checks that the items that are due have appeared, and that no retracted one has.
+func (f *releasedFeatures) readScheduledItems() {
+	f.t.Helper()
+	page, err := f.people.ForTenant("acme").Inbox(f.t.Context(), "hana", users.InboxParams{})
+	require.NoError(f.t, err)
+	want := []string{"scheduled-soon", "grouped"}
+	if f.age == tenYears {
+		want = []string{"scheduled-later", "scheduled-soon", "grouped"}
+	}
+	var bodies []string
+	for _, item := range page.Items {
+		bodies = append(bodies, item.Body)
+	}
+	require.Equal(f.t, want, bodies)
+	grouped := page.Items[len(want)-1]
+	assert.Equal(f.t, "order-7", grouped.Group)
+	assert.JSONEq(f.t, `{"order":7}`, string(grouped.Data))
+}
+
+// readProfiles checks why channels were skipped, where choices came from, and that a dead device can be restored.
+func (f *releasedFeatures) readProfiles() {
+	f.t.Helper()
+	ctx, acme := f.t.Context(), f.people.ForTenant("acme")
+	facts := func(user string) (all []string) {
+		profile, err := acme.Explain(ctx, user, users.ExplainParams{Limit: 50})
+		require.NoError(f.t, err)
+		for _, c := range profile.User.Contacts {
+			all = append(all, fmt.Sprintf("%s dead=%t", c.Address, c.Dead))
+		}
+		for _, c := range profile.Preferences {
+			all = append(all, fmt.Sprintf("%s %s enabled=%t by %s", c.Category, c.Channel, c.Enabled, c.Source))
+		}
+		for _, n := range profile.Notices {
+			for _, o := range n.Outcomes {
+				all = append(all, fmt.Sprintf("%s %s %s %s", n.Key, o.Channel, o.Status, o.Code))
+			}
+		}
+		return all
+	}
+	assert.Contains(f.t, facts("ben"), "unreached PUSH SKIPPED no_contact")
+	assert.Contains(f.t, facts("hana"), "secret INBOX SKIPPED sensitive")
+	assert.Contains(f.t, facts("jon"), "receipt EMAIL enabled=false by api")
+	assert.Subset(f.t, facts("ivo"), []string{"reminder EMAIL enabled=false by import", "ivos-phone dead=true"})
+
+	_, err := f.client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Channel: notifyq.ChannelPush, Address: "ivos-phone"}, operator)
+	require.NoError(f.t, err)
+	assert.Contains(f.t, facts("ivo"), "ivos-phone dead=false")
+}
+
+// replayPreference loses a user's choice, as a restore can, and repeats it from the release's events.
+func (f *releasedFeatures) replayPreference() {
+	f.t.Helper()
+	require.EqualValues(f.t, 1, f.exec(`delete from @user_preferences where category = ''`))
+	events := column[string](f.released, `select convert_from(body, 'UTF8') from @outbox_events where topic = $1`, notifyq.TopicPreferenceChanged)
+	_, err := f.app.Queue.Replay(f.t.Context(), notifyq.ReplayParams{Events: strings.NewReader(strings.Join(events, "\n")), Operation: operator})
+	require.NoError(f.t, err)
+	assert.Contains(f.t, f.turnedOff("jon"), "receipt EMAIL")
+}
+
+// retractGroup retracts a notice that the release stored.
+func (f *releasedFeatures) retractGroup() {
+	f.t.Helper()
+	retracted, err := f.people.ForTenant("acme").Retract(f.t.Context(), users.Retraction{Group: "order-7"})
+	require.NoError(f.t, err)
+	assert.Equal(f.t, users.Retracted{Notices: 1, Items: 1}, retracted)
 }

@@ -31,6 +31,8 @@ type application struct {
 	UserLink         string            // a user's unsubscribe link
 	Templates        map[string]string // by file name
 	Notices          []users.Notice
+	Retracted        []users.Notice
+	Declarations     map[string]users.Declaration
 	Requests         []notifyq.Notification
 }
 
@@ -57,7 +59,8 @@ func (m *maker) useFeatures() {
 	sender, err := webhook.NewSender(webhook.SenderConfig{AllowCIDRs: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
 	check(err)
 	client, err := notifyq.NewClient(m.pool, notifyq.ClientConfig{
-		ReportEvents: true, TenantWebhooks: &notifyq.TenantWebhooks{EncryptionKeys: []string{m.kept.EncryptionKey}, Sender: sender},
+		ReportEvents: true, RestoreEvents: true,
+		TenantWebhooks: &notifyq.TenantWebhooks{EncryptionKeys: []string{m.kept.EncryptionKey}, Sender: sender},
 	})
 	check(err)
 	f := &features{maker: m, ctx: context.Background(), client: client}
@@ -68,24 +71,29 @@ func (m *maker) useFeatures() {
 	m.api = m.start("notifyq-api", "REPORTS_GENERIC_TOKEN=reports-0123456789abcdef0123456789")
 	m.signInAndOut()
 	f.configure()
-	worker := m.worker("good", "CHANNELS=EMAIL,SMS,PUSH,reported,routed", "PUBLIC_URL="+publicURL,
-		"USERS=true", "TEMPLATES_DIR="+templateDir,
+	worker := m.worker("good", "CHANNELS=EMAIL,SMS,PUSH,reported,routed,budgeted,restricted", "PUBLIC_URL="+publicURL,
+		"WORKER_CONCURRENCY=40", "USERS=true", "TEMPLATES_DIR="+templateDir, "PROVIDER_RESTRICTED_ALLOWED_RECIPIENTS=@staff.test",
 		"PROVIDER_ROUTED=http,backup_http", "BACKUP_PROVIDER_URL="+m.mocks.url+"/backup",
 		"PROVIDER_ROUTED_HTTP_RATE_PER_SECOND=100", "PROVIDER_ROUTED_HTTP_RATE_SHARED=true",
 		"ENCRYPTION_KEYS="+m.kept.EncryptionKey, "TENANT_WEBHOOK_ALLOW_CIDRS=127.0.0.0/8", "WEBHOOK_EVENT_DETAILS=true",
 		"PROVIDER_TIMEOUT_MS=240000", "JOB_VISIBILITY_TIMEOUT_SECONDS=300", "BASE_RETRY_DELAY_MS=1800000", "MAX_RETRY_DELAY_MS=1800000")
 	for _, feature := range []func(){
 		f.categories, f.groups, f.digests, f.fallbacks, f.payloads, f.reports, f.suppressions, f.routes, f.holds, f.tenants, f.webhooks,
-		f.users, f.waitlist, f.purge,
+		f.safeguards, f.users, f.declaredNotices, f.waitlist, f.purge,
 	} {
 		feature()
 	}
 	f.hang()
+	f.hangNotice()
 	m.until("not exists (select from outbox_events where published_at is null)")
 	worker.kill()
 	f.requestEvents()
 	f.leaveWaiting()
 	f.leaveUsersWaiting()
+	f.leaveDeclaredNotices()
+	f.retract()
+	f.optOut()
+	f.killDevice()
 	f.leaveWaitlist()
 	f.startPurge("leaving")
 	m.until("exists (select from processes)")
@@ -101,11 +109,18 @@ func (f *features) configure() {
 		"login":      {Essential: true},
 		"receipt":    {Unsubscribe: true},
 		"paced":      {Limits: []notifyq.CategoryLimit{{Max: 1, Window: 3 * tenMinutes}}},
+		"code":       {ExpireAfter: tenMinutes},
+		"instant":    {ExpireAfter: time.Second},
 	} {
 		check(f.client.Policies().Set(f.ctx, category, policy, operator))
 	}
 	drop := notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: day, Channel: notifyq.ChannelEmail, Drop: true}}}
 	check(f.client.ForTenant("globex").Policies().Set(f.ctx, "limited", drop, operator))
+	check(f.client.ForTenant("globex").Policies().Set(f.ctx, "code", notifyq.Policy{ExpireAfter: day}, operator))
+
+	check(f.client.SetBudget(f.ctx, "budgeted", notifyq.Budget{Daily: 4, Reserve: 1}, operator))
+	check(f.client.SetBudget(f.ctx, notifyq.ChannelSMS, notifyq.Budget{Daily: 1}, operator))
+	check(f.client.DeleteBudget(f.ctx, notifyq.ChannelSMS, operator))
 
 	check(f.client.Limits().Set(f.ctx, "paused", notifyq.TenantLimits{Paused: true}, operator))
 	check(f.client.Limits().Set(f.ctx, "metered", notifyq.TenantLimits{
@@ -323,6 +338,16 @@ func (f *features) tenants() {
 	f.until("exists (select from quota_reservations where job_id = $1)", job.ID)
 }
 
+// safeguards uses all of a budget but its reserve. It also ends a job that has expired, and one whose recipient is not allowed.
+func (f *features) safeguards() {
+	f.finish("SENT", "budget-sent", request{Channel: "budgeted"})
+	f.finish("SENT", "budget-sent-globex", request{Channel: "budgeted", Tenant: "globex"})
+	job := f.schedule("budget-in-flight", request{Channel: "budgeted", Recipient: "stuck"})
+	f.until("exists (select from quota_reservations where job_id = $1)", job.ID)
+	f.finish("FAILED", "expiry-ended", request{Channel: "unserved", Category: "instant"})
+	f.finish("FAILED", "not-allowed", request{Channel: "restricted"})
+}
+
 func (f *features) webhooks() {
 	job := f.finish("SENT", "webhook-sent", request{Tenant: "hooked", Channel: "reported", Group: "hooks", Category: "quiet"})
 	f.record(notifyq.Report{Kind: notifyq.ReportDelivered, JobID: job.ID})
@@ -430,6 +455,11 @@ func (f *features) leaveWaiting() {
 	f.schedule("route-waiting", request{Channel: "routed"})
 	f.schedule("quota-waiting", request{Tenant: "metered"})
 	f.schedule("webhook-waiting", request{Tenant: "hooked"})
+	f.schedule("budget-waiting", request{Channel: "budgeted"})
+	f.schedule("budget-reserve", request{Channel: "budgeted", Priority: notifyq.PriorityHigh})
+	f.schedule("expiry-waiting", request{Category: "code"})
+	f.schedule("expiry-own", request{Category: "code", ExpiresAt: lastWrite.Add(day)})
+	f.schedule("expiry-override", request{Category: "code", Tenant: "globex"})
 
 	redrive, err := f.client.StartRedrive(f.ctx, notifyq.StartRedriveParams{
 		Status: notifyq.StatusFailed, Tenant: "hooked", ErrorContains: "422", CreatedSince: lastWrite.Add(-day), PerSecond: 100,

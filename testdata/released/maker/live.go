@@ -106,6 +106,8 @@ func (m *maker) report() {
 	m.until(parked, ids, "exhausted", len(ids))
 	m.until("exists (select from webhook_endpoints where failures > 0 and disabled_at is null)")
 	worker.stop()
+
+	defer m.skipAhead(4 * time.Minute)() // a later relay would redrive the events ten seconds after they were parked
 	worker = m.worker("gone")
 	first := m.ask(shop, "ann")
 	m.until("exists (select from webhook_endpoints where disabled_at is not null)")
@@ -203,7 +205,8 @@ func (m *maker) crash() {
 		jobs  []string
 	}{{6, append([]string{once}, stuck...)}, {25, stuck}} {
 		m.until(over)
-		worker := m.worker("hanging", fmt.Sprint("JOB_VISIBILITY_TIMEOUT_SECONDS=", round.lease), fmt.Sprint("PROVIDER_TIMEOUT_MS=", round.lease*1000-200))
+		worker := m.worker("hanging", "REPORT_WAIT_MS=0",
+			fmt.Sprint("JOB_VISIBILITY_TIMEOUT_SECONDS=", round.lease), fmt.Sprint("PROVIDER_TIMEOUT_MS=", round.lease*1000-200))
 		m.until(begun, round.jobs, len(round.jobs))
 		m.until("exists (select from outbox_events where job_id::text = $1 and claim_token is not null)", told)
 		worker.kill()

@@ -25,8 +25,8 @@ const day, tenMinutes = 24 * time.Hour, 10 * time.Minute
 const patience = time.Minute
 
 // lastWrite is when the fixture's latest era begins. It is noon UTC early in a month, so that the test knows which quotas
-// and quiet hours apply.
-var lastWrite = time.Date(2026, time.December, 1, 12, 0, 0, 0, time.UTC)
+// and quiet hours apply. It is in the future, because the search for dead devices ignores suppressions that are old by the real clock.
+var lastWrite = time.Date(time.Now().Year(), time.Now().Month()+1, 1, 12, 0, 0, 0, time.UTC)
 
 // maker runs workloads in eras, each with its own database clock.
 type maker struct {
@@ -105,6 +105,13 @@ func (m *maker) open(era string, start time.Time) {
 	check(err)
 	m.client, err = notifyq.NewClient(m.pool, notifyq.ClientConfig{})
 	check(err)
+}
+
+// skipAhead advances the era's clock until back is called. What happens meanwhile is in the future for the era's later workers.
+func (m *maker) skipAhead(d time.Duration) (back func()) {
+	ago := m.ago
+	m.open(m.era, time.Now().Add(d-ago))
+	return func() { m.open(m.era, time.Now().Add(-ago)) }
 }
 
 // until waits for a condition that the database can tell.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -13,6 +14,7 @@ import (
 
 // openCircuit fails PUSH deliveries until the circuit opens, and leaves those jobs retrying.
 func (m *maker) openCircuit() {
+	defer m.skipAhead(2 * time.Minute)() // a later worker would remove the circuit once it has expired
 	for _, domain := range []string{"a", "b", "c", "d"} {
 		m.ask(shop, "outage-"+domain, `"channel":"PUSH"`)
 	}
