@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -157,20 +158,26 @@ func TestSystemRollingUpgrade(t *testing.T) {
 }
 
 // One version's API stores a user, a templated notice and a filtered redrive. The other version's API and worker do the rest.
+// Each version also retracts the other's scheduled notice.
 func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 	begin(t)
 	const key = "people-0123456789abcdef"
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
 		"mention/email.tmpl": {Data: []byte(`{{define "subject"}}Hello {{.User.Name}}{{end}}{{define "text"}}Hi{{end}}`)},
+		"mention/inbox.tmpl": {Data: []byte(`{{define "title"}}Hello{{end}}`)},
 	}))
 	r := newRolling(t, "USERS=true", "TEMPLATES_DIR="+dir, "PUBLIC_URL=https://notify.example", "REQUEST_EVENTS=true",
-		"API_KEYS="+apiKeys+","+key+":*:schedule+read+operate+users")
+		"ALLOWED_RECIPIENTS=@example.test", "API_KEYS="+apiKeys+","+key+":*:schedule+read+operate+users")
 	oldAPI := r.released("notifyq-api")
 	r.awaitReady(oldAPI)
 	before := r.probe(oldAPI)
 	before.key = key
 	before.do(http.MethodPut, "/categories/mention", `{"via":[{"channel":"EMAIL"}]}`).want(http.StatusOK)
+	before.do(http.MethodPut, "/categories/news", `{"via":[{"channel":"INBOX"},{"channel":"EMAIL"}]}`).want(http.StatusOK)
+	// The release's health report warns unless every worker registers that it applies these, and the allowed recipients.
+	before.do(http.MethodPut, "/policies/mention", `{"expireAfterSeconds":3600}`).want(http.StatusOK)
+	before.do(http.MethodPut, "/channels/EMAIL/budget", `{"daily":100}`).want(http.StatusOK)
 	r.migrate()
 	today := r.as(key)
 
@@ -204,6 +211,14 @@ func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 		require.NotRegexp(t, "workers_outdated|settings_differ", c.from.get("/status").want(http.StatusOK).body)
 		worker.terminate()
 		require.Zero(t, worker.code())
+
+		later := `{"idempotencyKey":"later-` + c.user + `","category":"news","template":"mention","to":["` + c.user + `"],` +
+			`"group":"order","sendAt":"` + time.Now().Add(time.Hour).Format(time.RFC3339) + `"}`
+		c.from.post("/notices", later).want(http.StatusOK)
+		var retracted struct{ Items, Cancelled int }
+		c.to.post("/notices/retract", `{"group":"order"}`).want(http.StatusOK).into(&retracted)
+		require.Equal(t, []int{1, 1}, []int{retracted.Items, retracted.Cancelled})
+		require.Contains(t, c.from.post("/notices", later).want(http.StatusOK).body, `"retracted":true`)
 	}
 	r.db.CheckInvariants(t)
 }
