@@ -233,8 +233,7 @@ func (n *Notification) checkDigest() error {
 	return checkText("Digest.Key", n.Digest.Key, maxDigestKeyBytes)
 }
 
-// needsPacking reports whether a payload is stored as a manifest. Small payloads are not packed even if jobs share them,
-// so that workers of earlier releases can send them.
+// needsPacking reports whether a payload is stored as a manifest. Small payloads are not packed even if jobs share them.
 func needsPacking(payload []byte) bool {
 	return len(payload) > MaxPayloadBytes || content.HasReference(payload)
 }

@@ -158,24 +158,6 @@ tests:
               summary: SMS has used its daily budget, so notifications wait until midnight UTC
               runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqbudgetexhausted
 
-  - name: an old worker is replaced after 30 minutes by one that does not serve its channel
-    interval: 30s
-    input_series:
-      - {series: 'notifyq_channel_oldest_due_seconds{namespace="a",instance="a:1",channel="PUSH"}', values: 90x240}
-      - {series: 'notifyq_channel_workers{namespace="a",instance="a:1",channel="PUSH"}', values: 0x240}
-      - {series: 'notifyq_worker_draining{namespace="a",job="j",instance="a:2"}', values: 0x60 stale}
-      - {series: 'notifyq_worker_draining{namespace="a",job="j",instance="a:3"}', values: 0x240}
-      - {series: 'notifyq_worker_provider_doubted{namespace="a",job="j",instance="a:3",channel="EMAIL"}', values: 0x240}
-    alert_rule_test:
-      - {alertname: NotifyqChannelUnserved, eval_time: 30m, exp_alerts: []}
-      - alertname: NotifyqChannelUnserved
-        eval_time: 40m
-        exp_alerts:
-          - exp_labels: {severity: page, namespace: a, channel: PUSH}
-            exp_annotations:
-              summary: "Channel PUSH has due notifications but no worker"
-              runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqchannelunserved
-
   - name: a 90 s outage does not page
     interval: 30s
     input_series:

@@ -112,13 +112,10 @@ groups:
           summary: "The oldest due notification has waited for {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqqueuestuck
       - alert: NotifyqChannelUnserved
-        # The last line suppresses the alert while older workers run, because they do not register their channels.
-        # NotifyqQueueLag and NotifyqQueueStuck still apply.
         expr: |
           max by (namespace, channel) (notifyq_channel_oldest_due_seconds) > 60
           unless on (namespace, channel) max by (namespace, channel) (notifyq_channel_workers) > 0
           unless on (namespace, channel) max by (namespace, channel) (notifyq_channel_paused) == 1
-          unless on (namespace) (notifyq_worker_draining unless on (namespace, job, instance) notifyq_worker_provider_doubted)
         for: 5m
         labels: {severity: page}
         annotations:

@@ -64,7 +64,7 @@ func TestExplainSaysWhyAUserGotNothing(t *testing.T) {
 	require.Equal(t, "new: EMAIL=SKIPPED/no_contact PUSH=SKIPPED/opt_in SMS=SKIPPED/no_contact", a.outcomes("ben"))
 	require.Equal(t, "The user had no email address.", a.profile("ben").Notices[0].Outcomes[0].Text)
 	require.Equal(t, 1, a.count("notifications"))
-	require.Zero(t, a.count("user_notices where key = 'new'"), "0.4.0 would take it for a replay")
+	require.Zero(t, a.count("user_notices where key = 'new'"), "such a row would count as a replay")
 
 	a.put(person("ben", "+14155550100"))
 	require.Len(t, a.notify(news("new", "ann", "ben")).Jobs, 1)

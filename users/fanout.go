@@ -74,8 +74,7 @@ type addressee struct {
 	refused  []notifyq.Channel // of the contacts that a validator refused
 }
 
-// unreachedMark follows the key of a record whose user got nothing. No release takes that for a replay, so a repeat tries the user
-// again. Unlike a table of its own, the row is also erased and purged by earlier releases.
+// unreachedMark follows the key of a record whose user got nothing. That is not a replay, so a repeat tries the user again.
 // A checksum comes after it, so that a repeat that is skipped for other reasons gets its own record.
 const unreachedMark = "\n"
 

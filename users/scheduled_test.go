@@ -33,9 +33,9 @@ func TestAScheduledItemAppearsWhenItIsDue(t *testing.T) {
 	s.tell("now")
 	before := s.page(InboxParams{})
 	require.Equal(t, []string{"now"}, titles(before))
-	var released int // what 0.4.0 would show
-	require.NoError(t, s.db.Pool.QueryRow(s.ctx, s.qualify(`select count(content) from @user_notices`)).Scan(&released))
-	require.Equal(t, 1, released)
+	var visible int
+	require.NoError(t, s.db.Pool.QueryRow(s.ctx, s.qualify(`select count(content) from @user_notices`)).Scan(&visible))
+	require.Equal(t, 1, visible, "a scheduled item waits in another column")
 
 	s.pass(3 * time.Hour)
 	require.NoError(t, pgx.BeginTxFunc(s.ctx, s.db.Pool, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {

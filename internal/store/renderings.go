@@ -17,7 +17,7 @@ type Rendering struct {
 	LinkBytes int         `json:"link,omitempty"` // the unsubscribe link's length affects how a message is shortened
 	Essential bool        `json:"essential,omitempty"`
 	Omitted   []uuid.UUID `json:"omitted,omitempty"` // items of a digest
-	// Checksum detects any other difference. It is too short to identify a message, because 0.4.0 does not erase it.
+	// Checksum detects any other difference. It is too short to identify a message.
 	Checksum *uint16 `json:"sum,omitempty"`
 }
 

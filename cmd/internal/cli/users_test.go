@@ -80,6 +80,8 @@ func TestExplainAnswersForAUser(t *testing.T) {
 	notifyUser(t, people, "namesake", "u42", "other@example.com")
 	require.Regexp(t, off, l.ok(t, "explain", "u42", "-tenant", "acme"))
 	require.Regexp(t, "^namesake", l.ok(t, "explain", "u42", "-tenant", ""))
+	require.Contains(t, l.ok(t, "explain", "ann@example.com", "-tenant", "acme"), "PENDING")
+	require.Equal(t, exitNotFound, l.run(t, "explain", "ann@example.com", "-tenant", "").code)
 	for _, limited := range []bool{false, true} {
 		readOnly.Store(limited)
 		both := l.run(t, "explain", "u42")

@@ -22,17 +22,12 @@ func templatePayload(data string) []byte {
 	return []byte(`{"$notifyqTemplate":{"name":"welcome","data":{"body":` + data + `}}}`)
 }
 
-// claimAsRelease sets the columns that the claim of 0.3.0 sets.
-func (b *bundle) claimAsRelease(id uuid.UUID) error {
-	_, err := b.Pool.Exec(b.t.Context(), b.sql(`
-		update @notification_queue set status = 1, attempt_count = attempt_count + 1, claim_token = $2, locked_by = 'old', locked_at = now(),
-		       leased_until = now() + interval '1 minute', feature_claim = case when on_ambiguous >= 2 then $2::uuid end,
-		       waits_for = null, first_attempt_at = now()
-		 where id = $1`), id, uuid.New())
-	return err
+// queueFlags returns a queued job's on_ambiguous; see docs/reference/encodings.md.
+func (b *bundle) queueFlags(id uuid.UUID) int {
+	return one[int](b, `select on_ambiguous from @notification_queue where id = $1`, id)
 }
 
-func TestReleasedWorkerCannotClaimUsersOrTemplates(t *testing.T) {
+func TestUsersAndTemplatesKeepTheirStoredFlags(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	large, reference := `"`+strings.Repeat("x", 70_000)+`"`, `{"$contentRef":"`+b.storeContent("shared")+`"}`
@@ -47,12 +42,12 @@ func TestReleasedWorkerCannotClaimUsersOrTemplates(t *testing.T) {
 		"packed template":    {"", templatePayload(large), true},
 		"template reference": {"", templatePayload(reference), true},
 	} {
+		flags := map[bool]int{false: -5, true: 15}[c.packed]
 		for _, sensitive := range []bool{false, true} {
 			n := email(uuid.NewString())
 			n.User, n.Payload, n.Sensitive, n.OnAmbiguous = c.user, c.payload, sensitive, notifyq.AmbiguousPark
 			id := b.scheduled(n).ID
-			require.ErrorContains(t, b.claimAsRelease(id), "job_needs_newer_worker", name)
-			require.Equal(t, c.packed, one[bool](b, `select on_ambiguous >= 4 from @notifications where id = $1`, id), "as 0.3.0 reads it: %s", name)
+			require.Equal(t, flags, b.queueFlags(id), name)
 
 			claimed := b.crash(1)[0]
 			require.Equal(t, []any{id, c.user, c.user == "", c.packed, true},
@@ -60,18 +55,18 @@ func TestReleasedWorkerCannotClaimUsersOrTemplates(t *testing.T) {
 			b.expireLeases(id)
 			_, err := b.store.Recover(t.Context(), b.Pool, 10, false)
 			require.NoError(t, err)
-			require.ErrorContains(t, b.claimAsRelease(id), "job_needs_newer_worker", "after a recovery: %s", name)
+			require.Equal(t, flags, b.queueFlags(id), "after a recovery: %s", name)
 			b.exec(`delete from @notification_attempts`)
 			b.end(notifyq.StatusFailed, "refused", id)
 			if !sensitive {
 				_, err = b.client.Redrive(t.Context(), id, operator)
 				require.NoError(t, err)
-				require.ErrorContains(t, b.claimAsRelease(id), "job_needs_newer_worker", "after a redrive: %s", name)
+				require.Equal(t, flags, b.queueFlags(id), "after a redrive: %s", name)
 				b.end(notifyq.StatusCancelled, "", id)
 			}
 		}
 	}
-	require.NoError(t, b.claimAsRelease(b.schedule(memberOf("g"))))
+	require.Equal(t, 2, b.queueFlags(b.schedule(memberOf("g"))))
 }
 
 func TestFallbackInheritsTheUserAndHasItsOwnTemplate(t *testing.T) {
@@ -94,7 +89,7 @@ func TestFallbackInheritsTheUserAndHasItsOwnTemplate(t *testing.T) {
 		jobs, err := b.store.Jobs(t.Context(), b.Pool, nil, id)
 		require.NoError(t, err)
 		require.Equal(t, []any{c.user, c.templated}, []any{jobs[0].User, jobs[0].Templated})
-		require.Equal(t, jobs[0].Guarded(), b.claimAsRelease(id) != nil)
+		require.Equal(t, jobs[0].Guarded(), b.queueFlags(id)&8 != 0)
 	}
 }
 
@@ -108,8 +103,6 @@ func TestUsersNeverShareADigest(t *testing.T) {
 	}
 	plain := []byte(`{}`)
 	ann, ann2, bob, nobody := item("ann", templatePayload(`1`)), item("ann", plain), item("bob", plain), item("", plain)
-	_, err := b.Fixture(t.Context(), b.sql(`update @notifications set digest_id = gen_random_uuid() where id = $1`), bob)
-	require.ErrorContains(t, err, "notifications_on_ambiguous", "0.3.0 cannot add the item to a digest")
 
 	b.exec(`update @notification_queue set next_attempt_at = now()`)
 	cfg := b.config(accepting())

@@ -159,13 +159,6 @@ func TestExpireAfter(t *testing.T) {
 				s.ok(tx.Commit())
 			}
 		},
-		"is not in the rules that earlier releases hash and replace": func(t *testing.T, s *stage) {
-			s.setNews(hourly)
-			s.exec(`update @category_policies set rules = '{"essential": true}' where rules = '{}'`)
-			stored, err := s.client.Policies().Get(t.Context(), "news")
-			s.ok(err)
-			require.Equal(t, notifyq.Policy{Essential: true, ExpireAfter: time.Hour}, stored.Policy)
-		},
 		"ScheduledUntil spares later jobs": func(t *testing.T, s *stage) {
 			stale, later := s.request(), s.request(nextMonth)
 			filter := notifyq.ListParams{ScheduledUntil: s.job(later).ScheduledAt}
