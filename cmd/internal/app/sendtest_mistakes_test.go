@@ -59,7 +59,7 @@ func settingMistakes() []settingMistake {
 		{"resend", "a path as the key", "RESEND_API_KEY={file}", `400 {"name":"validation_error","message":"API key is invalid"}`, 1, "use RESEND_API_KEY_FILE"},
 		{"resend", "unverified domain", "", `403 {"name":"validation_error","message":"The shop.example domain is not verified."}`, 1, "domain of RESEND_FROM"},
 		{"resend", "path in the URL", "RESEND_URL=http://{url}/emails", `405 {"name":"method_not_allowed"}`, 1, "RESEND_URL must be unset"},
-		{"resend", "a web page", "", "200 " + webPage, 1, "misconfigured"},
+		{"resend", "a web page", "", "200 " + webPage, 1, "RESEND_URL must be"},
 		{"resend", "another service", "", `200 {"status":"ok"}`, 1, "no message ID; RESEND_URL must be"},
 
 		{"postmark", "account token", "POSTMARK_TOKEN=canary", `401 {"ErrorCode":10,"Message":"Request does not contain a valid Server token."}`, 1, "POSTMARK_TOKEN must be a server's"},

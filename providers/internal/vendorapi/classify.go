@@ -55,10 +55,10 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 		return notifyq.Receipt{ProviderID: id}, nil
 	case row.Outcome == Accepted && a.AcceptsPages:
 		return notifyq.Receipt{Warning: pageInstead}, nil
-	case row.Outcome == Accepted:
-		return notifyq.Receipt{}, a.wrongEndpoint(r, pageInstead)
+	case row.Outcome == Accepted: // a gateway may have sent it, so the retries must be bounded
+		return notifyq.Receipt{}, notifyq.Ambiguous(a.wrongEndpoint(r, pageInstead))
 	case needsTLS(r):
-		return notifyq.Receipt{}, a.wrongEndpoint(r, "the server expects TLS; the URL must begin with https://")
+		return notifyq.Receipt{}, notifyq.Misconfigured(a.wrongEndpoint(r, "the server expects TLS; the URL must begin with https://"))
 	}
 	if row.Outcome == Throttled && row.Scope == notifyq.ScopeRecipient && a.throttled.add(d.Recipient, now) {
 		row.Scope = ""

@@ -54,11 +54,11 @@ type endpointError struct{ error }
 func (e *endpointError) Unwrap() error     { return e.error }
 func (*endpointError) MayBeWrongURL() bool { return true }
 
-// wrongEndpoint returns the error for a reply that shows that the request did not reach the API.
+// wrongEndpoint returns the error for a reply that did not come from the API.
 func (a *API) wrongEndpoint(r Reply, message string) error {
 	var err error = &endpointError{a.refused(Refusal{API: a.Name, Status: r.Status, Message: message})}
 	err = scoped(err, cmp.Or(a.HostScope, notifyq.ScopeProvider))
-	return notifyq.Misconfigured(notifyq.WithCode(err, strconv.Itoa(r.Status)))
+	return notifyq.WithCode(err, strconv.Itoa(r.Status))
 }
 
 const pageInstead = "the response is a web page; check that the URL is the API's"

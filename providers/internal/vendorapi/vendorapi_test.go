@@ -50,25 +50,27 @@ func TestEndpointCorrectsThePathOnlyOnTheVendorsHosts(t *testing.T) {
 	}
 }
 
-func TestResponseOfAWebServerIsMisconfigured(t *testing.T) {
+func TestResponseOfAWebServerIsNotAccepted(t *testing.T) {
 	t.Parallel()
 	api := New("vendor", Responses{{Status: "2xx", Outcome: Accepted}, {Status: Others, Outcome: Permanent}},
 		func(http.Header, []byte) (id, code string) { return "", "" })
 	plain := httptest.NewRequest(http.MethodPost, "http://localhost", nil)
 	for _, c := range []struct {
-		status        int
-		body          string
-		misconfigured bool
+		status                   int
+		body                     string
+		ambiguous, misconfigured bool
 	}{
-		{200, "\n<!doctype html>", true},
-		{200, "Mailgun Magnificent API", true},
-		{200, "OK", false},
-		{400, "<html>\r\n<head><title>400 The plain HTTP request was sent to HTTPS port</title>", true},
-		{400, `{"error":"bad text: Client sent an HTTP request to an HTTPS server"}`, false},
+		{200, "\n<!doctype html>", true, false},
+		{200, "<br />\n<b>Notice</b>: a gateway's script printed this", true, false},
+		{200, "Mailgun Magnificent API", true, false},
+		{200, "OK", false, false},
+		{400, "<html>\r\n<head><title>400 The plain HTTP request was sent to HTTPS port</title>", false, true},
+		{400, `{"error":"bad text: Client sent an HTTP request to an HTTPS server"}`, false, false},
 	} {
 		_, err := api.Classify(Reply{Status: c.status, Body: []byte(c.body), request: plain}, notifyq.Delivery{}, time.Now())
+		require.Equal(t, c.ambiguous, notifyq.IsAmbiguous(err), c.body)
 		require.Equal(t, c.misconfigured, notifyq.IsMisconfigured(err), c.body)
-		require.Equal(t, c.misconfigured, notifyq.ScopeOf(err) == notifyq.ScopeProvider, c.body)
+		require.Equal(t, c.ambiguous || c.misconfigured, notifyq.ScopeOf(err) == notifyq.ScopeProvider, c.body)
 	}
 	api.AcceptsPages = true
 	receipt, err := api.Classify(Reply{Status: 200, Body: []byte("<html>")}, notifyq.Delivery{}, time.Now())
