@@ -134,6 +134,17 @@ func TestSendTestWarnsOnlyOfItsOwnChannel(t *testing.T) {
 	require.Contains(t, s.Warnings[0], "PROVIDER_SMS_ALLOWED_RECIPIENTS: entry 1")
 }
 
+func TestSendTestKnowsTheAccountsOfOtherChannels(t *testing.T) {
+	t.Parallel()
+	environ := []string{"CHANNELS=EMAIL,NEWS", "PROVIDER_EMAIL=eu_smtp", "PROVIDER_NEWS=us_smtp,eu_smtp", "PROVIDER_NEWS_TENANTS=acme=ch_smtp"}
+	for _, label := range []string{"EU", "US", "CH"} {
+		environ = append(environ, label+"_SMTP_URL=smtp://localhost", label+"_SMTP_FROM=a@shop.example")
+	}
+	s, err := Load(append(environ, "EU_SMTP_FORM=b@shop.example"), Options{Role: RoleWorker, Channel: "EMAIL"})
+	require.NoError(t, err)
+	require.Equal(t, []string{"unknown environment variable EU_SMTP_FORM; did you mean EU_SMTP_FROM?"}, s.Warnings)
+}
+
 func TestChannelsWithoutAProviderAreUnchecked(t *testing.T) {
 	t.Parallel()
 	for fields, want := range map[string][]notifyq.Channel{

@@ -133,15 +133,30 @@ func misnamed(name string, rows []setting) string {
 	return ""
 }
 
-// withoutChannels omits the variables of the configured channels that were not loaded.
+// accountLabel captures the labels in a list of providers.
+var accountLabel = regexp.MustCompile(`([a-z][a-z0-9]*)_[a-z]+`)
+
+// withoutChannels omits the variables that belong only to channels that were not loaded.
 func withoutChannels(given map[string]string, configured, loaded []notifyq.Channel) map[string]string {
-	given = maps.Clone(given)
-	for _, channel := range configured {
-		if setting := channelSetting(channel); !slices.Contains(loaded, channel) {
-			maps.DeleteFunc(given, func(name, _ string) bool { return strings.HasPrefix(name+"_", setting+"_") })
+	kept, rest := prefixesOf(given, loaded), maps.Clone(given)
+	for _, prefix := range prefixesOf(given, configured) {
+		if !slices.Contains(kept, prefix) {
+			maps.DeleteFunc(rest, func(name, _ string) bool { return strings.HasPrefix(name+"_", prefix+"_") })
 		}
 	}
-	return given
+	return rest
+}
+
+// prefixesOf returns how the variables of the channels and of their labelled accounts begin.
+func prefixesOf(given map[string]string, channels []notifyq.Channel) (found []string) {
+	for _, channel := range channels {
+		setting := channelSetting(channel)
+		found = append(found, setting)
+		for _, account := range accountLabel.FindAllStringSubmatch(given[setting]+","+given[setting+tenantsSuffix], -1) {
+			found = append(found, strings.ToUpper(account[1]))
+		}
+	}
+	return found
 }
 
 // providerLimit matches a per-provider limit, and captures the channel's setting.
