@@ -6,6 +6,7 @@
 package unicode15
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strconv"
@@ -56,7 +57,12 @@ func NFC(text string) string {
 
 // Appendf is like fmt.Appendf, for a format that prints all text with %q. That verb escapes unassigned characters.
 func Appendf(b []byte, format string, args ...any) []byte {
-	for _, r := range fmt.Sprintf(format, args...) {
+	printed := fmt.Appendf(b, format, args...)
+	if !bytes.ContainsFunc(printed[len(b):], Lacks) {
+		return printed
+	}
+	text := string(printed[len(b):]) // a copy, because the loop overwrites printed
+	for _, r := range text {
 		if Lacks(r) {
 			b = append(b, strings.Trim(strconv.QuoteRuneToASCII(r), "'")...)
 		} else {

@@ -3,6 +3,7 @@ package unicode15
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"strings"
 	"testing"
 	"unicode"
 
@@ -32,4 +33,9 @@ func TestQuotingOfEveryCharacterIsStable(t *testing.T) {
 		sum.Write(Appendf([]byte("kept"), "%q %d", []string{string(block), "\xff"}, start))
 	}
 	require.Equal(t, "c0da165a324f0ebd", hex.EncodeToString(sum.Sum(nil)[:8]))
+}
+
+func TestQuotingOfKnownCharactersDoesNotCopy(t *testing.T) {
+	text := strings.Repeat("a", 4096)
+	require.Less(t, testing.AllocsPerRun(100, func() { Appendf(nil, "%q", text) }), 6.0)
 }

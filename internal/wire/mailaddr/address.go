@@ -46,6 +46,9 @@ func ToASCII(profile *idna.Profile, domain string) (ascii string, ok bool) {
 	if err != nil || strings.ContainsFunc(domain, wasDisallowed) {
 		return "", false
 	}
+	if !strings.Contains(ascii, "xn--") {
+		return ascii, true
+	}
 	// Punycode and normalization can produce characters that domain does not show.
 	decoded, err := idna.Punycode.ToUnicode(ascii)
 	return ascii, err == nil && !strings.ContainsFunc(decoded, wasDisallowed)
