@@ -79,7 +79,8 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 // call sends body, or the document's example if it is empty. The status must start with want.
 func (c *caller) call(id, body, want string) {
 	c.t.Helper()
-	c.called[id], c.status, c.body = true, 0, nil
+	c.called[id] = true
+	c.status, c.body = 0, nil
 	if body == "" {
 		body = string(c.operations[id].RequestBody.Content["application/json"].Example)
 	}

@@ -224,7 +224,9 @@ func (h *mailHost) serve(name, port string, args ...string) (stop func()) {
 	defer log.Close()
 	ctx, cancel := context.WithCancel(context.Background())
 	server := exec.CommandContext(ctx, args[0], args[1:]...)
-	server.Dir, server.Stdout, server.Stderr, server.WaitDelay = h.dir, log, log, patience
+	server.Dir = h.dir
+	server.Stdout, server.Stderr = log, log
+	server.WaitDelay = patience
 	server.Cancel = func() error { return server.Process.Signal(syscall.SIGTERM) }
 	exited := make(chan struct{})
 	stop = func() { cancel(); <-exited }

@@ -66,7 +66,8 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 		body.Attachments = append(body.Attachments, attachment{a.Name, files.Add(a.Content), a.Type, a.ContentID})
 	}
 	if t := m.Template; t != nil { // Resend rejects text and HTML together with a template
-		body.Template, body.Text, body.HTML = &template{t.ID, scalarVariables(m)}, "", ""
+		body.Template = &template{t.ID, scalarVariables(m)}
+		body.Text, body.HTML = "", ""
 	}
 	return body
 }

@@ -125,7 +125,9 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.Transport != nil {
 		api.UseTransport(&guardedTransport{next: cfg.Transport, guard: s.guard, lookup: net.DefaultResolver.LookupNetIP})
 	}
-	api.Build, api.HostScope, api.AcceptsPages = s.request, notifyq.ScopeDestination, true
+	api.Build = s.request
+	api.HostScope = notifyq.ScopeDestination
+	api.AcceptsPages = true
 	return &Provider{api, s.public}, nil
 }
 
