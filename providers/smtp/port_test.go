@@ -63,6 +63,7 @@ func TestFirstDayMistakesNameTheirRemedy(t *testing.T) {
 		"a wrong password":         {startServer(t, nil).port, TLSDefault, "wrong", "check the user name"},
 		"only OAuth":               {replying(map[string]string{"EHLO": "250-hi\r\n250 AUTH XOAUTH2"}), TLSDefault, testPassword, "OAuth"},
 		"a missing login":          {replying(map[string]string{"MAIL": "530 5.7.0 Authentication required"}), TLSDefault, "", "add user:password"},
+		"relaying without a login": {replying(map[string]string{"RCPT": "554 5.7.1 Relay access denied"}), TLSDefault, "", "add user:password"},
 		"encryption is required": {
 			replying(map[string]string{"EHLO": "250-hi\r\n250 STARTTLS", "MAIL": "530 5.7.0 Must issue a STARTTLS command first"}),
 			TLSDefault, "", "?tls=starttls",

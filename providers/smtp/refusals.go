@@ -29,11 +29,11 @@ type history struct {
 
 	mu       sync.Mutex
 	accepted map[string]time.Time // by domain
-	refused  []uint64             // hashes of the addresses refused since the last accepted message
+	refused  map[outcome][]uint64 // hashes of the addresses refused since the last accepted message
 }
 
 func newHistory() *history {
-	return &history{seed: maphash.MakeSeed(), accepted: map[string]time.Time{}}
+	return &history{seed: maphash.MakeSeed(), accepted: map[string]time.Time{}, refused: map[outcome][]uint64{}}
 }
 
 func (h *history) accept(address string) {
@@ -43,18 +43,19 @@ func (h *history) accept(address string) {
 		clear(h.accepted)
 	}
 	h.accepted[domainOf(address)] = time.Now()
-	h.refused = h.refused[:0]
+	clear(h.refused)
 }
 
-// refuse records a refusal that may concern the client, and reports whether it probably does.
-func (h *history) refuse(address string) (clientRefused bool) {
+// refuse records a refusal that may concern the client, and reports whether it probably does. Each outcome is counted
+// separately, because unknown mailboxes are no sign of a missing login.
+func (h *history) refuse(address string, as outcome) (clientRefused bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	hash := maphash.String(h.seed, strings.ToLower(address))
-	if len(h.refused) < refusedInARow && !slices.Contains(h.refused, hash) {
-		h.refused = append(h.refused, hash)
+	if run := h.refused[as]; len(run) < refusedInARow && !slices.Contains(run, hash) {
+		h.refused[as] = append(run, hash)
 	}
-	if len(h.refused) < refusedInARow {
+	if len(h.refused[as]) < refusedInARow {
 		return false
 	}
 	clear(h.accepted)
@@ -104,7 +105,7 @@ func (s *session) refusal(reply *ReplyError) error {
 // circuit for other jobs.
 func (s *session) deniedAccess(reply *ReplyError) error {
 	err := notifyq.Misconfigured(notifyq.WithCode(withRemedy(reply, addLogin), reply.code()))
-	if s.p.history.refuse(s.msg.To.Email) {
+	if s.p.history.refuse(s.msg.To.Email, misconfigured) {
 		return err
 	}
 	return notifyq.WithScope(err, notifyq.ScopeRecipient)
@@ -113,7 +114,7 @@ func (s *session) deniedAccess(reply *ReplyError) error {
 // unknownMailbox returns suppressing only if the server is known to admit this client. The job fails either way.
 func (s *session) unknownMailbox(reply *ReplyError, suppressing error) error {
 	to := s.msg.To.Email
-	s.p.history.refuse(to)
+	s.p.history.refuse(to, permanent)
 	if s.p.history.admits(to) {
 		return suppressing
 	}
@@ -132,7 +133,7 @@ func (s *session) remedyFor(reply *ReplyError) string {
 	switch {
 	case wantsSecurity && s.couldStartTLS():
 		return addStartTLS
-	case s.p.cfg.Username == "" && reply.Code == codeAuthRequired:
+	case s.p.cfg.Username == "" && (reply.Code == codeAuthRequired || reply.deniesAccess()):
 		return addLogin
 	case s.p.cfg.Tokens == nil && reply.Code == codeBadCredentials:
 		return checkLogin

@@ -173,6 +173,23 @@ func TestOneDeniedAddressHoldsBackNoOther(t *testing.T) {
 	}
 }
 
+func TestUnknownMailboxesDoNotWidenADenial(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, func(s *server, _ *gosmtp.Server) {
+		s.onRcpt = func(address string) error {
+			if strings.HasPrefix(address, "dead") {
+				return invalidRecipient
+			}
+			return accessDenied(gosmtp.EnhancedCode{5, 7, 1})
+		}
+	})
+	p := newProvider(t, s.config())
+	for i := range refusedInARow {
+		requireClass(t, "permanent", deliverTo(t, p, fmt.Sprintf("dead%d@example.test", i)))
+	}
+	require.Equal(t, notifyq.ScopeRecipient, notifyq.ScopeOf(deliverTo(t, p, "blocked@example.test")))
+}
+
 func TestOtherDenialsArePermanent(t *testing.T) {
 	t.Parallel()
 	s, _ := refusing(t, accessDenied(gosmtp.EnhancedCode{5, 7, 1}))
