@@ -135,12 +135,12 @@ func (m *mailReport) bounces(common notifyq.Report, n notice) ([]notifyq.Report,
 // statusReports converts the delivery status.
 func (m *mailReport) statusReports(common notifyq.Report, n notice) (reports []notifyq.Report) {
 	groups := recipientGroups(m.status)
-	replies := sync.OnceValue(func() []listedFailure { return noticeReplies(m.text, groups) })
+	replies := sync.OnceValue(func() []listedFailure { return noticeReplies(withoutSubject(m.text, m.original["subject"]), groups) })
 	for i, group := range groups {
 		var listed listedFailure
 		if group["diagnostic-code"] == "" && slices.Contains([]string{"failed", "expired", "delayed"}, group.word("action")) {
 			listed = replies()[i]
-			listed.diagnostic = cmp.Or(group[extensionFields], listed.diagnostic)
+			listed.diagnostic = withExtension(listed.diagnostic, group[extensionFields])
 			listed.behindAlias = listed.behindAlias || namesOtherMailbox(listed.diagnostic, listed.address)
 		}
 		listed.behindAlias = listed.behindAlias || n.failureOf(statusAddress(group["final-recipient"])).behindAlias

@@ -2,8 +2,11 @@ package reports
 
 import (
 	"cmp"
+	"mime"
 	"slices"
 	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/bounce"
 )
 
 // A delivery status without Diagnostic-Code may have the server's reply in an extension field, or only in the notice:
@@ -20,7 +23,8 @@ import (
 const maxNoticeBytes = 512 << 10
 
 var (
-	replyCode = lazyRegexp(`(?i)(^\W*|[:;#'"(<\]] ?|(returned|said|replied) )([45][0-7]\d([ -]|$)|[45]\.[0-7]\.\d{1,3}($|[^\d.]))`)
+	replyCode = lazyRegexp(`(?i)(^\W*|[:;#'"(<\]] ?|(returned|said|replied|responded with|error) )` +
+		`([45][0-7]\d([ -]|$)|[45]\.[0-7]\.\d{1,3}($|[^\d.]))|\b[45][0-7]\d[ -][45]\.[0-7]\.\d`)
 	// unfinishedReply matches a line of a reply that announces another line.
 	unfinishedReply = lazyRegexp(`^(<<< )?[45]\d\d-`)
 	sendmailVerdict = lazyRegexp(`^[45]\d\d (\d\.\d\.\d+ )?\S+@\S+\.\.\. `)
@@ -33,12 +37,14 @@ var (
 	returnedStart = lazyRegexp(`(?i)^(>($|[^>])|(return-path|received|dkim-signature|message-id|mime-version|content-type|from|to|cc|subject) ?:)|` +
 		`\b(below is a copy|copy of (the|your) (\w+ )?(message|e?-?mail)|(message|headers?|text|body) follows?\b)|` +
 		`^\W*(\w+ ){0,4}(original|returned|undelivered|unsent|forwarded) (message|e?-?mail)( (headers?|text|body|was|is|below))*\W*$|` +
-		`(^|here is |of )your (message|e?-?mail)( (was|said|read))?:$`)
-	// replyFollows matches a sentence that resembles those, but introduces the reply.
-	replyFollows = lazyRegexp(`(?i)^(an?|the) (transcript of|(error|diagnostic) (message|text))`)
+		`(^|here is |of )(your|the) (message|e?-?mail)( (was|were|said|read))?:$|\b(wrote|(message|mail) (body|content)):$|` +
+		`original (message|e?-?mail) is (\w+ )?below`)
+	// replyFollows matches a sentence that resembles those, but introduces the reply or refers to another part.
+	replyFollows = lazyRegexp(`(?i)^(an?|the) (transcript of|(error|diagnostic) (message|text))|^\w[^:]* is attached\b[^:]*\.$`)
 	// headerSummary matches the line before the indented header fields that Exchange, Domino and Oracle's server put first.
 	headerSummary = lazyRegexp(`(?i)^your message$|following header fields:$`)
-	sectionTitle  = lazyRegexp(`(?i)following (address|recipient)|transcript of|(error|diagnostic) (details|information)|delivery errors`)
+	sectionTitle  = lazyRegexp(`(?i)following (address|recipient)|transcript|(error|diagnostic) (details|information)|` +
+		`delivery (errors|report)|server('s)? (reply|response)`)
 
 	anyAddress = lazyRegexp(`[^\s<>"'*():;,\[\]][^\s<>"():;,\[\]]*@[\pL\pN_-]+(\.[\pL\pN_-]+)*`)
 	entryLabel = lazyRegexp(`(?i)^\W*((final |original |failed )?(recipient|address|recipient address):\W*)?$`)
@@ -130,6 +136,7 @@ type passageReader struct {
 	passages []*passage
 	last     *passage // the latest passage, or nil after advice
 	adjacent bool     // no empty line has followed last
+	strayed  bool     // text that belongs to nobody has followed last
 	replied  bool     // last has a reply code
 	listing  bool     // no text has followed the address of last
 	inAdvice bool
@@ -139,7 +146,7 @@ type passageReader struct {
 
 func (r *passageReader) read(line string) {
 	words, indent := strings.TrimSpace(line), indentOf(line)
-	at := anyAddress().FindStringIndex(words)
+	at := r.findAddress(words)
 	isEntry := at != nil && entryLabel().MatchString(words[:at[0]]) && !strings.HasPrefix(words, "<<<")
 	switch {
 	case words == "":
@@ -148,13 +155,14 @@ func (r *passageReader) read(line string) {
 		r.start(r.only, "", indent)
 	case r.adjacent && indent > r.last.indent && !r.namesOther(words, r.last.address):
 		r.extend(words)
+		r.last.closed = r.last.closed || r.several
 	case isEntry && r.adjacent && r.replied && strings.EqualFold(words[at[0]:at[1]], r.last.address): // a wrapped reply
 		r.extend(words)
 	case isEntry:
 		r.start(words[at[0]:at[1]], strings.TrimLeft(words[at[1]:], `>"'*:;.- `), indent)
 	case r.inAdvice || advice().MatchString(words) || strings.Contains(strings.ToLower(words), "subject"):
 		r.adjacent, r.listing, r.inAdvice = false, false, true
-		if strings.HasSuffix(words, ":") { // a list of possible replies may follow
+		if strings.HasSuffix(words, ":") && !strings.ContainsAny(words, `"“`) { // a list of possible replies may follow
 			r.last, r.leading = nil, r.leading || len(r.passages) == 0 && !r.several
 		}
 	case at != nil && sendmailVerdict().MatchString(words):
@@ -163,9 +171,28 @@ func (r *passageReader) read(line string) {
 		r.start(words[at[0]:at[1]], quotedSubject().ReplaceAllString(words, "$1"), indent)
 		// In a transcript, the next reply may be for the next recipient.
 		r.last.closed = r.last.closed || r.several && strings.ContainsAny(words[:1], "45<")
+		r.listing = strings.HasPrefix(words, ">>>") // pipelined commands are a list too
 	default:
 		r.readUnaddressed(words, indent)
 	}
+}
+
+// findAddress returns the position of the address that a line is about, or nil. It skips the sender's.
+func (r *passageReader) findAddress(words string) []int {
+	all := anyAddress().FindAllStringIndex(words, 2)
+	if len(all) == 0 {
+		return nil
+	}
+	_, isRecipient := r.recipients[strings.ToLower(words[all[0][0]:all[0][1]])]
+	switch {
+	case isRecipient || !attribution().MatchString(words[:all[0][1]]):
+		return all[0]
+	case len(all) == 2:
+		return all[1]
+	case replyCode().MatchString(words):
+		return all[0]
+	}
+	return nil
 }
 
 // namesOther reports whether the text names a recipient other than addr. An alias that led to addr does not count.
@@ -201,7 +228,7 @@ func (r *passageReader) readVerdict(addr, words string, indent int) {
 }
 
 func (r *passageReader) extend(words string) {
-	if r.adjacent = true; words != "" {
+	if r.adjacent, r.strayed = true, false; words != "" {
 		r.last.lines = append(r.last.lines, words)
 		r.listing, r.replied = false, r.replied || replyCode().MatchString(words)
 	}
@@ -209,7 +236,8 @@ func (r *passageReader) extend(words string) {
 
 // readUnaddressed handles a line that names no new address.
 func (r *passageReader) readUnaddressed(words string, indent int) {
-	isReply := replyCode().MatchString(words) || replyLabel().MatchString(words)
+	hasCode := replyCode().MatchString(words)
+	isReply := hasCode || replyLabel().MatchString(words)
 	open := r.last != nil && !r.last.closed
 	isReply = isReply || r.listing && indent > r.last.indent
 	r.listing = false
@@ -220,9 +248,9 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 		r.extend(words)
 	case r.several && r.replied && strings.HasPrefix(words, "<<<"):
 		r.adjacent, r.received = false, append(r.received, words)
-	case open && r.adjacent && indent >= r.last.indent:
+	case open && r.adjacent && indent >= r.last.indent && !(r.several && r.replied && hasCode):
 		r.extend(words)
-	case open && !r.replied && (isReply || r.last.awaitsReply()):
+	case open && !r.replied && (hasCode || !r.strayed && (isReply || r.last.awaitsReply())):
 		r.last.indent = indent
 		r.extend(words)
 	case strings.HasPrefix(words, "<<<"):
@@ -230,7 +258,7 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 	case len(r.passages) == 0 && isReply && !r.several && !r.leading:
 		r.start(r.only, words, indent)
 	default:
-		r.adjacent = false
+		r.adjacent, r.strayed = false, true
 		r.leading = r.leading || len(r.passages) == 0 && isReply
 	}
 }
@@ -266,6 +294,14 @@ func noticeReplies(text string, groups []fields) []listedFailure {
 	for i, group := range groups {
 		failures[i] = joinPassages(passages[i], groupAddress(group))
 	}
+	if r.listing {
+		// The last address has no text, so each reason may stand before its address.
+		if index, found := r.recipients[r.last.address]; found && failures[index].diagnostic == "" {
+			for i := range failures {
+				failures[i].diagnostic = ""
+			}
+		}
+	}
 	return failures
 }
 
@@ -284,7 +320,7 @@ func joinPassages(passages []*passage, addr string) listedFailure {
 		if slices.ContainsFunc(p.lines, replyCode().MatchString) {
 			replies = append(replies, p.text())
 		} else if len(p.lines) > 0 {
-			others = append(others, p.text())
+			others = append(others, withoutAdvice(p.text()))
 		}
 		f.behindAlias = f.behindAlias || !sameMailbox(p.address, addr)
 	}
@@ -293,6 +329,35 @@ func joinPassages(passages []*passage, addr string) listedFailure {
 	}
 	f.diagnostic = serverWords(cmp.Or(strings.Join(replies, " "), strings.Join(others, " ")))
 	return f
+}
+
+func suggestsDeadAddress(text string) bool { return bounce.Failure{Diagnostic: text}.Hard(false) }
+
+// withoutAdvice removes sentences such as "This can happen when the user does not exist."
+func withoutAdvice(text string) string {
+	sentences := slices.DeleteFunc(strings.SplitAfter(text, ". "), func(sentence string) bool {
+		return advice().MatchString(sentence) && suggestsDeadAddress(sentence)
+	})
+	return strings.TrimSpace(strings.Join(sentences, ""))
+}
+
+// withExtension prefers a recipient's X- fields to the notice. A field without a reply code only adds to a reply that has one.
+func withExtension(reply, extension string) string {
+	if replyCode().MatchString(reply) && !replyCode().MatchString(extension) {
+		return strings.TrimSpace(reply + " " + extension)
+	}
+	return cmp.Or(extension, reply)
+}
+
+// withoutSubject removes the returned message's subject if it could pass for a reply, such as "User not found".
+func withoutSubject(text, subject string) string {
+	if decoded, err := new(mime.WordDecoder).DecodeHeader(subject); err == nil {
+		subject = decoded
+	}
+	if !suggestsDeadAddress(subject) {
+		return text
+	}
+	return strings.ReplaceAll(text, subject, "")
 }
 
 // namesOtherMailbox reports whether a reply may concern the sender, or a destination that addr forwards to.

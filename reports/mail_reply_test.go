@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -64,6 +65,7 @@ func extensionCases() map[string]replyCase {
 		"no empty line":   {noticeDSN("", strings.TrimSpace(failed("ann", reply))+"\n", failed("bob")), dead + ", soft_bounced bob@ []"},
 		"only a status":   {noticeDSN("ann@example.com: 550 No such user", failed("ann", "X-Supplementary-Info: < #5.0.0>")), annIsDead},
 		"Diagnostic-Code": {noticeDSN("ann@example.com: 550 No such user", failed("ann", reply, "Diagnostic-Code: 550 Rejected")), annIsRejected},
+		"no reply":        {noticeDSN("ann@example.com: 550 No such user", failed("ann", "X-Queue-Info: 4Xyz12")), "bounced ann@ [550 No such user 4Xyz12]"},
 		"display name":    {noticeDSN("", failed("ann", "X-Display-Name: 550 No such user", "X-Original-Subject: 550 User unknown")), annIsUnclear},
 		"message's block": {noticeDSN("", reply+"\n\n", failed("ann")), annIsUnclear},
 		"message's field": {changedDSN(sampleStatus, "Reporting-MTA: dns; mx\n"+reply+"\n"+failed("ann")), annIsUnclear},
@@ -78,24 +80,34 @@ func TestReplyInAnExtensionField(t *testing.T) {
 func noticeCases() map[string]replyCase {
 	ann := func(notice string, extra ...string) string { return noticeDSN(notice, failed("ann", extra...)) }
 	both := func(notice string) string { return noticeDSN(notice, failed("ann"), failed("bob")) }
+	titled := func(subject, notice string) string {
+		return strings.Replace(ann(notice), "To: Bob", "Subject: "+subject+"\nTo: Bob", 1)
+	}
 	const entry, html = "ann@example.com: 550 No such user\n", "Content-Type: text/html\n\n"
 	const neither = annIsUnclear + ", soft_bounced bob@ []"
 	return map[string]replyCase{
-		"one line":           {ann("Unzustellbar:\n\n" + entry), annIsDead},
-		"specific status":    {ann(entry, "Status: 5.1.1"), annIsDead},
-		"misused status":     {noticeDSN("bob@example.com: 552 Mailbox full", failed("bob", "Status: 5.1.1")), bobIsFull},
-		"other status":       {ann(entry, "Status: 5.7.1"), "soft_" + annIsDead},
-		"delay":              {ann(entry, "Action: delayed", "Status: 4.0.0"), "delayed ann@ [550 No such user]"},
-		"success":            {ann(entry, "Action: delivered", "Status: 2.0.0"), "delivered ann@ []"},
-		"upper case":         {ann("<ANN@Example.com>:\n550 No such user"), annIsDead},
-		"wrapped":            {ann("<ann@example.com>: 550 5.1.1\n    Please empty the full\n    mailbox"), "soft_bounced ann@ [550 5.1.1 Please empty the full mailbox]"},
-		"later paragraph":    {ann("ann@example.com\n\nThe response was:\n\nUser unknown\n\nOur policy is online."), "bounced ann@ [The response was: User unknown]"},
-		"local part":         {ann("Failed:\n\n  ann\n    No such user"), "bounced ann@ [No such user]"},
-		"qmail's envelope":   {ann("<ann@example.com>:\nFrom: <> RCPT: <ann@example.com>\n550 No such user"), "bounced ann@ [From: <> RCPT: <ann@> 550 No such user]"},
-		"indented paragraph": {ann("We could not deliver your message to:\n\nann@example.com\n\n  550 No such user"), annIsDead},
-		"technical details":  {ann("  ann@example.com\n\nTechnical details:\nUser unknown"), "bounced ann@ [Technical details: User unknown]"},
-		"reply follows":      {ann("The error message follows.\n\n--- Error details ---\n" + entry), annIsDead},
-		"names the sender":   {ann("Mail to ann@example.com sent by shop@example.com failed", "Status: 5.1.1"), "bounced ann@ [Mail to ann@ sent by shop@ failed]"},
+		"one line":             {ann("Unzustellbar:\n\n" + entry), annIsDead},
+		"specific status":      {ann(entry, "Status: 5.1.1"), annIsDead},
+		"misused status":       {noticeDSN("bob@example.com: 552 Mailbox full", failed("bob", "Status: 5.1.1")), bobIsFull},
+		"other status":         {ann(entry, "Status: 5.7.1"), "soft_" + annIsDead},
+		"delay":                {ann(entry, "Action: delayed", "Status: 4.0.0"), "delayed ann@ [550 No such user]"},
+		"success":              {ann(entry, "Action: delivered", "Status: 2.0.0"), "delivered ann@ []"},
+		"upper case":           {ann("<ANN@Example.com>:\n550 No such user"), annIsDead},
+		"wrapped":              {ann("<ann@example.com>: 550 5.1.1\n    Please empty the full\n    mailbox"), "soft_bounced ann@ [550 5.1.1 Please empty the full mailbox]"},
+		"later paragraph":      {ann("ann@example.com\n\nThe response was:\n\nUser unknown\n\nOur policy is online."), "bounced ann@ [The response was: User unknown]"},
+		"local part":           {ann("Failed:\n\n  ann\n    No such user"), "bounced ann@ [No such user]"},
+		"qmail's envelope":     {ann("<ann@example.com>:\nFrom: <> RCPT: <ann@example.com>\n550 No such user"), "bounced ann@ [From: <> RCPT: <ann@> 550 No such user]"},
+		"indented paragraph":   {ann("We could not deliver your message to:\n\nann@example.com\n\n  550 No such user"), annIsDead},
+		"technical details":    {ann("  ann@example.com\n\nTechnical details:\nUser unknown"), "bounced ann@ [Technical details: User unknown]"},
+		"reply follows":        {ann("The error message follows.\n\n--- Error details ---\n" + entry), annIsDead},
+		"names the sender":     {ann("Mail to ann@example.com sent by shop@example.com failed", "Status: 5.1.1"), "bounced ann@ [Mail to ann@ sent by shop@ failed]"},
+		"sender first":         {ann("Message from shop@example.com to ann@example.com:\n550 No such user"), "bounced ann@ [Message from shop@ to ann@: 550 No such user]"},
+		"server's address":     {ann("This is a message from postmaster@example.com.\n\n550 No such user"), annIsDead},
+		"code after a word":    {ann("ann@example.com\n\nSMTP error 550 No such user"), "bounced ann@ [SMTP error 550 No such user]"},
+		"both codes":           {ann("ann@example.com\n\nAntwort 550 5.1.1 Unbekannt"), "bounced ann@ [Antwort 550 5.1.1 Unbekannt]"},
+		"mentions the copy":    {ann("A copy of your message is attached.\n\n" + entry), annIsDead},
+		"mentions the subject": {ann("Your mail with the subject \"Hi\" failed:\n\n550 No such user"), annIsDead},
+		"title of the reply":   {ann("ann@example.com\n\n--- Server response ---\n550 No such user"), annIsDead},
 		"list, then replies": {
 			both("ann@example.com\nbob@example.com\n\nDiagnostics\n\nann@example.com\n550 No such user\n\nbob@example.com\n552 Mailbox full"),
 			annIsDead + ", " + bobIsFull,
@@ -116,15 +128,23 @@ func noticeCases() map[string]replyCase {
 		},
 		"preformatted": {both(html + "<pre><ann@example.com>: 550 No such user\n<bob@example.com>: 552 Mailbox full"), annIsDead + ", " + bobIsFull},
 
-		"two causes":        {both("<bob@example.com>: 552 Mailbox full\n<ann@example.com>: 550 No such user"), annIsDead + ", " + bobIsFull},
-		"one is not listed": {both("bob@example.com: 552 Mailbox full\n\n550 No such user"), annIsUnclear + ", " + bobIsFull},
-		"two, no address":   {both("550 No such user"), neither},
-		"one of a list":     {both("ann@example.com\nbob@example.com\n550 No such user"), neither},
-		"one of a line":     {both("ann@example.com, bob@example.com: 550 No such user"), neither},
-		"replies first":     {both("552 Mailbox full\nann@example.com\n550 No such user\nbob@example.com"), neither},
-		"headings":          {both("Mailbox full:\nann@example.com\nUser unknown:\nbob@example.com"), neither},
-		"longer addresses":  {ann("joann@example.com: 550 No such user\n\nann@example.com.au: 550 No such user\n\no'ann@example.com: 550 No such user"), annIsUnclear},
-		"another address":   {ann("<ann@example.com>: 550 Rejected\n<eve@example.com>: 550 No such user"), annIsRejected},
+		"two causes":             {both("<bob@example.com>: 552 Mailbox full\n<ann@example.com>: 550 No such user"), annIsDead + ", " + bobIsFull},
+		"one is not listed":      {both("bob@example.com: 552 Mailbox full\n\n550 No such user"), annIsUnclear + ", " + bobIsFull},
+		"two, no address":        {both("550 No such user"), neither},
+		"one of a list":          {both("ann@example.com\nbob@example.com\n550 No such user"), neither},
+		"one of a line":          {both("ann@example.com, bob@example.com: 550 No such user"), neither},
+		"replies first":          {both("552 Mailbox full\nann@example.com\n550 No such user\nbob@example.com"), neither},
+		"headings":               {both("Mailbox full:\nann@example.com\nUser unknown:\nbob@example.com"), neither},
+		"plain headings":         {both("Rejected\nann@example.com\nUnknown users\nbob@example.com"), neither},
+		"a name for the other":   {both("ann@example.com: 550 Rejected\nBob Lee: 550 No such user"), annIsRejected + ", soft_bounced bob@ []"},
+		"the other's local part": {both("Failed:\n  ann@example.com\n    550 Rejected\n  bob\n    No such user"), annIsRejected + ", soft_bounced bob@ []"},
+		"longer addresses":       {ann("joann@example.com: 550 No such user\n\nann@example.com.au: 550 No such user\n\no'ann@example.com: 550 No such user"), annIsUnclear},
+		"reply from another":     {ann("Failure from eve@example.com: 550 No such user"), annIsUnclear},
+		"another address":        {ann("<ann@example.com>: 550 Rejected\n<eve@example.com>: 550 No such user"), annIsRejected},
+		"pipelining": {
+			both(">>> RCPT TO:<bob@example.com>\n>>> RCPT TO:<ann@example.com>\n<<< 550 No such user\n<<< 550 Rejected"),
+			"soft_bounced ann@ [>>> RCPT TO:<ann@>], soft_bounced bob@ [>>> RCPT TO:<bob@>]",
+		},
 		"transcript": {
 			both("--- Transcript of session follows ---\n<<< 550 No such user\n550 5.1.1 <ann@example.com>... User unknown\n" +
 				"<<< 550 Blocked\n550 5.1.1 <bob@example.com>... User unknown\n<<< 503 Need RCPT"),
@@ -138,23 +158,30 @@ func noticeCases() map[string]replyCase {
 		"forwarded": {ann("ann@example.com: 550 <bob@example.com> User unknown"), "soft_bounced ann@ [550 <bob@> User unknown]"},
 		"contact":   {ann("ann@example.com: 550 No such user, ask postmaster@example.com"), "bounced ann@ [550 No such user, ask postmaster@]"},
 
-		"advice":           {ann("ann@example.com: 550 Rejected\nCommon causes are an unknown user or a typo."), annIsRejected},
-		"advice by name":   {ann("Please check that the user ann@example.com is no unknown user."), annIsUnclear},
-		"advice in reply":  {ann("ann@example.com: 550 Ask if the user does not exist"), "soft_bounced ann@ [550 Ask if the user does not exist]"},
-		"list of replies":  {ann("ann@example.com\n\nPossible replies:\n\n550 No such user"), annIsUnclear},
-		"only a list":      {ann("Possible replies:\n\n550 No such user"), annIsUnclear},
-		"closing sentence": {ann("It could not be delivered:\n\nann@example.com: 550 Rejected\n\nWe do not keep mail for an unknown user."), annIsRejected},
+		"advice":                  {ann("ann@example.com: 550 Rejected\nCommon causes are an unknown user or a typo."), annIsRejected},
+		"advice by name":          {ann("Please check that the user ann@example.com is no unknown user."), annIsUnclear},
+		"advice in reply":         {ann("ann@example.com: 550 Ask if the user does not exist"), "soft_bounced ann@ [550 Ask if the user does not exist]"},
+		"advice after a sentence": {ann("ann@example.com: Failed. This can mean an unknown user."), "soft_bounced ann@ [Failed.]"},
+		"list of replies":         {ann("ann@example.com\n\nPossible replies:\n\n550 No such user"), annIsUnclear},
+		"only a list":             {ann("Possible replies:\n\n550 No such user"), annIsUnclear},
+		"closing sentence":        {ann("It could not be delivered:\n\nann@example.com: 550 Rejected\n\nWe do not keep mail for an unknown user."), annIsRejected},
 
-		"copy":               {ann("Below is a copy of the original message:\n\n" + entry), annIsUnclear},
-		"copy after a rule":  {ann("ann@example.com\n\n----- Ursprüngliche Nachricht -----\n\n" + entry), annIsUnclear},
-		"copy with a header": {ann("It could not be delivered:\n\nann@example.com\n\nTo: ann@example.com\nSubject: User unknown\n\n" + entry), annIsUnclear},
-		"copy with a title":  {ann("Your message was:\n" + entry), annIsUnclear},
-		"quoted copy":        {ann("ann@example.com\n> 550 No such user"), annIsUnclear},
-		"quoted in HTML":     {ann(html + "<p>ann@example.com</p><blockquote>" + entry), annIsUnclear},
-		"subject":            {ann(`Your mail to ann@example.com with the subject "User unknown" failed.`), annIsUnclear},
-		"quoted subject":     {ann(`Your mail "User unknown" to ann@example.com failed.`), "soft_bounced ann@ [Your mail to ann@ failed.]"},
-		"attached copy":      {strings.NewReplacer("message/rfc822", "text/plain", "Hello", entry).Replace(ann("")), annIsUnclear},
-		"attached HTML":      {strings.NewReplacer("message/rfc822", "text/html", "Hello", entry).Replace(ann("")), annIsUnclear},
+		"copy":                    {ann("Below is a copy of the original message:\n\n" + entry), annIsUnclear},
+		"copy after a rule":       {ann("ann@example.com\n\n----- Ursprüngliche Nachricht -----\n\n" + entry), annIsUnclear},
+		"copy with a header":      {ann("It could not be delivered:\n\nann@example.com\n\nTo: ann@example.com\nSubject: User unknown\n\n" + entry), annIsUnclear},
+		"copy with a title":       {ann("Your message was:\n" + entry), annIsUnclear},
+		"copy after a sentence":   {ann("The original message is included below.\n\n" + entry), annIsUnclear},
+		"start of a copy":         {ann("The first lines of the message were:\n\n" + entry), annIsUnclear},
+		"unmarked copy":           {ann("ann@example.com\n\nHello,\nthe import failed.\nError: user not found"), annIsUnclear},
+		"copy after an HTML rule": {ann(html + "<p>ann@example.com</p><hr>Error: user not found"), annIsUnclear},
+		"translated subject":      {titled("User not found", "ann@example.com\n  Betreff: User not found"), annIsUnclear},
+		"encoded subject":         {titled("=?utf-8?q?Invalid_user_J=C3=B6rg?=", "ann@example.com: «Invalid user Jörg»"), "soft_bounced ann@ [«»]"},
+		"quoted copy":             {ann("ann@example.com\n> 550 No such user"), annIsUnclear},
+		"quoted in HTML":          {ann(html + "<p>ann@example.com</p><blockquote>" + entry), annIsUnclear},
+		"subject":                 {ann(`Your mail to ann@example.com with the subject "User unknown" failed.`), annIsUnclear},
+		"quoted subject":          {ann(`Your mail "User unknown" to ann@example.com failed.`), "soft_bounced ann@ [Your mail to ann@ failed.]"},
+		"attached copy":           {strings.NewReplacer("message/rfc822", "text/plain", "Hello", entry).Replace(ann("")), annIsUnclear},
+		"attached HTML":           {strings.NewReplacer("message/rfc822", "text/html", "Hello", entry).Replace(ann("")), annIsUnclear},
 		"copy in plain text": {
 			strings.Replace(qmailBounce, qmailEntry, "<ann@example.com>:\n550 Rejected\n\nSubject: User unknown\n", 1), annIsRejected,
 		},
@@ -171,6 +198,15 @@ func TestOnlyTheStartOfALongNoticeIsRead(t *testing.T) {
 	notice := "ann@example.com: 550 No such user\n" + strings.Repeat("\n", maxNoticeBytes) + "bob@example.com: 550 No such user"
 	require.Equal(t, []listedFailure{{address: "ann@example.com", diagnostic: "550 No such user"}, {address: "bob@example.com"}},
 		noticeReplies(notice, recipientGroups(failed("ann")+failed("bob"))))
+}
+
+// Reading the long line again for each later line would take minutes.
+func TestLongLineIsReadOnce(t *testing.T) {
+	t.Parallel()
+	notice := "ann@example.com\n" + strings.Repeat("=", 100_000) + ":\n" + strings.Repeat("\nx\n", 20_000)
+	start := time.Now()
+	require.Empty(t, noticeReplies(notice, recipientGroups(failed("ann")))[0].diagnostic)
+	require.Less(t, time.Since(start), 30*time.Second)
 }
 
 // FuzzReturnedMessage checks that no text in the returned message changes a report, whether it is inline or attached.
