@@ -52,6 +52,7 @@ func settingMistakes() []settingMistake {
 		{"http", "wrong path", "", "404 ", 1, "PROVIDER_URL must be the gateway's endpoint"},
 		{"http", "wrong password", "PROVIDER_URL=http://u:canary@{url}", "401 ", 1, "password in PROVIDER_URL"},
 		{"http", "a web page", "", "200 " + webPage, 1, "unconfirmed"},
+		{"http", "a confirmation in HTML", "", "200 <p>OK</p>", 0, "accepted"},
 		{"http", "a web server's 400", "", "400 " + webPage, 1, "PROVIDER_URL must be"},
 
 		{"resend", "quotes and a newline", "RESEND_API_KEY= \"re_0123456789\"\n", "", 0, ""},

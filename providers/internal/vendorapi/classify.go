@@ -51,7 +51,7 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	id, code := a.Read(r.Header, r.Body)
 	row := a.Match(r.Status, id, code, d, now)
 	switch isPage := id == "" && isWebPage(r.Body); {
-	case row.Outcome == Accepted && !isPage:
+	case row.Outcome == Accepted && (!isPage || a.AcceptsPages && !wholeDocument.MatchString(string(r.Body))):
 		return notifyq.Receipt{ProviderID: id}, nil
 	case row.Outcome == Accepted && a.AcceptsPages:
 		return notifyq.Receipt{Warning: pageInstead}, nil

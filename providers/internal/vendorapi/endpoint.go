@@ -68,6 +68,9 @@ func isWebPage(body []byte) bool {
 	return strings.HasPrefix(http.DetectContentType(body), "text/html") || bytes.HasPrefix(body, []byte("Mailgun Magnificent API"))
 }
 
+// wholeDocument excludes a fragment such as <p>OK</p>, with which a gateway may confirm a message.
+var wholeDocument = lazyregexp.New(`(?i)<(!doctype|html|head)\b`)
+
 // isFromWebServer reports whether r is how a web site answers a POST. Other pages may come from the API's own proxy.
 func isFromWebServer(r Reply) bool {
 	return (r.Status/100 == 2 || r.Status == http.StatusBadRequest || r.Status == http.StatusNotImplemented) && isWebPage(r.Body)
