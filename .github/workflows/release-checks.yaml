@@ -29,7 +29,8 @@ jobs:
     # The snapshot runs outside a container, because it builds the image with the runner's Docker engine.
     container:
       image: ${{ matrix.step != 'snapshot' && 'buildpack-deps:bookworm-scm' || '' }}
-      options: --init --shm-size=2g
+      # The step mail runs OpenSMTPD in a mount namespace.
+      options: --init --shm-size=2g ${{ matrix.step == 'mail' && '--cap-add SYS_ADMIN --security-opt apparmor=unconfined' || '' }}
     timeout-minutes: 360
     env:
       NOTIFYQ_POSTGRES_MAJORS: ${{ inputs.postgres-majors || '14 15 16 17 18 19' }}
