@@ -100,6 +100,7 @@ var responses = []response{
 		"not authorized to send from that email address", "does not match a verified sender identity",
 	}, outcome: misconfigured, source: sendGrid},
 	{texts: []string{"sender signature", "account is pending approval"}, outcome: misconfigured, source: postmark},
+	{code: "524", enhanced: "x.2.4", outcome: permanent, source: "OpenSMTPD, for an unknown virtual user"},
 	{code: "523, 524, 525, 530, 534, 535, 538", outcome: misconfigured, source: "RFC 4954, 6; " + registry},
 	{code: "432", enhanced: "x.7.12", outcome: misconfigured, scope: notifyq.ScopeProvider, source: "RFC 4954, 6"},
 	{

@@ -138,6 +138,7 @@ var examples = []struct {
 	{"RCPT", "550 5.1.8 Sender domain not found", misconfigured, ""},
 	{"RCPT", "553 5.7.1 <shop@example.test>: Sender address rejected: not owned by user u", misconfigured, ""},
 	{"RCPT", "554 5.7.1 <u@example.test>: Relay access denied", misconfigured, ""},
+	{"RCPT", "524 5.2.4 Mailing list expansion problem: <u@example.test>", permanent, ""},
 	{"RCPT", "550 5.7.64 TenantAttribution; Relay Access Denied", misconfigured, ""},
 	{".", "554 5.2.252 SendAsDenied; shop@example.test not allowed to send as b@example.test", misconfigured, ""},
 	{"connect", "421 4.3.2 Service shutting down", unavailable, notifyq.ScopeProvider},
