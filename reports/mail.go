@@ -197,7 +197,7 @@ func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []not
 	describe(&r, f)
 	switch group.word("action") {
 	case "failed", "expired":
-		r.Kind = bounceKind(f)
+		r.Kind = mailBounceKind(f)
 		// An alias such as team@ remains valid when one of its members bounces.
 		if listed.behindAlias || original != "" && final != "" && !sameMailbox(original, final) {
 			r.Kind = notifyq.ReportSoftBounced
@@ -210,6 +210,17 @@ func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []not
 		r.Kind = notifyq.ReportSent
 	}
 	return about(r, cmp.Or(original, final))
+}
+
+// invalidRecipient is OpenSMTPD's reply both to an unknown user and to a client that it does not admit.
+var invalidRecipient = lazyRegexp(`\b550 Invalid recipient(: <[^<>]*>)?( \(in reply to RCPT TO command\))?$`)
+
+// mailBounceKind suppresses nobody if the reply may come from the sender's own relay, which would refuse every address alike.
+func mailBounceKind(f bounce.Failure) notifyq.ReportKind {
+	if code := f.Code(); (code == "" || code == "5.0.0") && invalidRecipient().MatchString(f.Diagnostic) {
+		return notifyq.ReportSoftBounced
+	}
+	return bounceKind(f)
 }
 
 // sameMailbox compares the local parts of two addresses without their +tags.

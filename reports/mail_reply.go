@@ -161,7 +161,8 @@ func (r *passageReader) read(line string) {
 	case isEntry:
 		r.start(words[at[0]:at[1]], strings.TrimLeft(words[at[1]:], `>"'*:;.- `), indent)
 	case r.inAdvice || advice().MatchString(words) || strings.Contains(strings.ToLower(words), "subject"):
-		r.adjacent, r.listing, r.inAdvice = false, false, true
+		r.adjacent, r.listing = false, false
+		r.inAdvice = true
 		if strings.HasSuffix(words, ":") && !strings.ContainsAny(words, `"“`) { // a list of possible replies may follow
 			r.last, r.leading = nil, r.leading || len(r.passages) == 0 && !r.several
 		}
@@ -212,7 +213,10 @@ func (r *passageReader) start(addr, words string, indent int) {
 		p.address = ""
 	}
 	r.passages = append(r.passages, p)
-	r.last, r.listing, r.replied, r.inAdvice, r.received = p, true, false, false, nil
+	r.last = p
+	r.listing = true
+	r.replied, r.inAdvice = false, false
+	r.received = nil
 	r.extend(words)
 }
 
@@ -228,7 +232,8 @@ func (r *passageReader) readVerdict(addr, words string, indent int) {
 }
 
 func (r *passageReader) extend(words string) {
-	if r.adjacent, r.strayed = true, false; words != "" {
+	r.adjacent, r.strayed = true, false
+	if words != "" {
 		r.last.lines = append(r.last.lines, words)
 		r.listing, r.replied = false, r.replied || replyCode().MatchString(words)
 	}

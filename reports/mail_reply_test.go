@@ -87,6 +87,7 @@ func noticeCases() map[string]replyCase {
 	const neither = annIsUnclear + ", soft_bounced bob@ []"
 	return map[string]replyCase{
 		"one line":             {ann("Unzustellbar:\n\n" + entry), annIsDead},
+		"refused relay":        {ann("ann@example.com: 550 Invalid recipient: <ann@example.com>"), "soft_bounced ann@ [550 Invalid recipient: <ann@>]"},
 		"specific status":      {ann(entry, "Status: 5.1.1"), annIsDead},
 		"misused status":       {noticeDSN("bob@example.com: 552 Mailbox full", failed("bob", "Status: 5.1.1")), bobIsFull},
 		"other status":         {ann(entry, "Status: 5.7.1"), "soft_" + annIsDead},

@@ -116,11 +116,13 @@ var (
 func htmlText(page string) string {
 	page = htmlHidden().ReplaceAllString(page[:min(len(page), maxNoticeBytes)], "") + "<br>"
 	var text strings.Builder
-	end, preformatted, lineStart := 0, false, true
+	end := 0
+	preformatted, lineStart := false, true
 	for _, at := range htmlTag().FindAllStringSubmatchIndex(page, -1) {
 		words, tag := page[end:at[0]], strings.ToLower(page[at[2]:at[3]])
 		if !preformatted {
-			if words = whitespace().ReplaceAllString(words, " "); lineStart {
+			words = whitespace().ReplaceAllString(words, " ")
+			if lineStart {
 				words = strings.TrimLeft(words, " ")
 			}
 		}
