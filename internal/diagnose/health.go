@@ -31,6 +31,7 @@ func (s *snapshot) report() Health {
 		s.budgetProblems(), s.limitProblems(), s.policyProblems(), s.hookProblems(), s.eventProblems(),
 		s.webhookProblems(), s.refusalProblems(), s.resultProblems(), s.reputationProblems(),
 		s.optOutProblems(), s.warningProblems(), s.redriveProblems(), s.failureProblems())
+	problems = append(problems, s.unexplainedRefusals(problems)...)
 	if s.tenant != nil {
 		problems = problemsForTenant(problems)
 	}
@@ -309,6 +310,23 @@ func (s *snapshot) resultProblems() (all []Problem) {
 			continue
 		}
 		all = append(all, p)
+	}
+	return all
+}
+
+// unexplainedRefusals reports account errors on a channel that has sent nothing and has no other problem. They may concern
+// single recipients, so a few of them open no circuit.
+func (s *snapshot) unexplainedRefusals(others []Problem) (all []Problem) {
+	for _, r := range s.results {
+		explained := slices.ContainsFunc(others, func(p Problem) bool { return p.Channel == r.Channel })
+		if r.Refused == 0 || r.Sent > 0 || explained {
+			continue
+		}
+		all = append(all, Problem{
+			Code: ProblemChannelFailing, Level: LevelWarning, Channel: r.Channel, Count: r.Refused, JobID: r.RetryingJob,
+			Text:   "The provider has refused " + count(r.Refused, r.Channel+" job") + ", and no recent job was sent.",
+			Advice: Advice{Do: "Check the provider's settings and account."},
+		})
 	}
 	return all
 }

@@ -262,6 +262,7 @@ type Results struct {
 	Replaced               int // the failed jobs whose fallbacks have started
 	Unlinked               int // the sent jobs with WarningNoLink
 	Ignored, WrongCategory Warned
+	Refused                int       // the retrying jobs that have an account error
 	RetryingJob            uuid.UUID // the latest one, or Nil
 }
 
@@ -288,6 +289,7 @@ select n.channel, count(*) filter (where o.status = {sent}),
        count(*) filter (where strpos(o.warning, '` + WarningNoLink + `') > 0),
        ` + warnedSQL(WarningIgnored) + `,
        ` + warnedSQL(WarningCategory) + `,
+       count(*) filter (where q.refused_at is not null and ` + retryingSQL + `),
        coalesce(max(n.id::text collate "C") filter (where ` + retryingSQL + `), '` + uuid.Nil.String() + `')::uuid
   from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
   left join @notification_queue q on q.id = any(array[n.id])
@@ -305,7 +307,7 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &r.Unlinked,
 				&r.Ignored.Jobs, (*[16]byte)(&r.Ignored.Job), &r.Ignored.Warning,
 				&r.WrongCategory.Jobs, (*[16]byte)(&r.WrongCategory.Job), &r.WrongCategory.Warning,
-				(*[16]byte)(&r.RetryingJob))
+				&r.Refused, (*[16]byte)(&r.RetryingJob))
 			all = append(all, r)
 			return err
 		})

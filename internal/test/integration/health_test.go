@@ -156,6 +156,17 @@ func TestHealthQuotesTheErrorOfRetryingJobsOnlyToTheirTenant(t *testing.T) {
 	b.health(b.client.ForTenant("zeta"))
 }
 
+func TestHealthReportsASingleJobWithAnAccountError(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.idleWorker()
+	b.schedule()
+	b.exec(`update @notification_queue set last_error = 'add a login'`)
+	b.health(b.client)
+	b.exec(`update @notification_queue set refused_at = now()`)
+	require.Contains(t, b.health(b.client, "warning channel_failing").Problems[0].Text, "add a login")
+}
+
 func TestHealthReportsLockedTables(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
