@@ -163,7 +163,9 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 // findBy replaces the matches in f.
 func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 	var jobs []job
-	f.job, by.Tenant, by.NoTenant = nil, f.tenant.name, f.tenant.given && f.tenant.name == ""
+	f.job = nil
+	by.Tenant = f.tenant.name
+	by.NoTenant = f.tenant.given && f.tenant.name == ""
 	f.more, err = s.search(ctx, by, maxOthers, func(j *job) bool {
 		jobs = append(jobs, *j)
 		return strings.Trim(string(j.ProviderID), "<>") != strings.Trim(f.given, "<>") // older matches would take a long scan
