@@ -84,24 +84,27 @@ func TestFirstDayMistakesNameTheirRemedy(t *testing.T) {
 
 func TestSlowGreetingOutlastsTheProbe(t *testing.T) {
 	t.Parallel()
-	var connections atomic.Int32
 	probed := make(chan struct{})
 	s := (&script{override: func(step string) string {
-		if step != "connect" {
-			return ""
-		}
-		switch connections.Add(1) {
-		case 1:
+		if step == "connect" {
 			<-probed
-		case 2:
-			close(probed)
-			return silence
 		}
 		return ""
+	}}).start(t)
+	silent := (&script{override: func(string) string {
+		close(probed)
+		return silence
 	}}).start(t)
 	cfg := s.config()
 	cfg.IdleTimeout = -1
 	p := probing(t, cfg)
+	var connections atomic.Int32
+	p.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if connections.Add(1) == 2 {
+			addr = silent.config().addr()
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
 	mustDeliver(t, p)
 	mustDeliver(t, p)
 	require.Len(t, s.received(), 2)
