@@ -19,11 +19,12 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/xi2/xz"
+
+	"github.com/notifyq/notifyq/internal/wire/retryafter"
 )
 
 const (
@@ -217,7 +218,7 @@ func fetchOnce(ctx context.Context, url string) ([]byte, error) {
 	case status == http.StatusNotFound:
 		err = errNotFound
 	case status == http.StatusTooManyRequests || status >= http.StatusInternalServerError:
-		err = temporaryError{errors.New(response.Status), retryAfter(response.Header.Get("Retry-After"))}
+		err = temporaryError{errors.New(response.Status), retryafter.Of(response.Header, time.Now())}
 	default:
 		err = errors.New(response.Status)
 	}
@@ -230,15 +231,6 @@ func isBrokenConnection(err error) bool {
 		return failed.Op == "read" || failed.Op == "write"
 	}
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
-}
-
-// retryAfter reads a number of seconds or a date. It returns 0 for anything else.
-func retryAfter(header string) time.Duration {
-	if at, err := http.ParseTime(header); err == nil {
-		return time.Until(at).Round(time.Second)
-	}
-	seconds, _ := strconv.ParseUint(header, 10, 32)
-	return time.Duration(seconds) * time.Second
 }
 
 // unpack extracts the compressed tar file in a JAR to the new directory dir.
