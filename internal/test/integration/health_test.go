@@ -149,7 +149,7 @@ func TestHealthQuotesTheErrorOfRetryingJobsOnlyToTheirTenant(t *testing.T) {
 	for range 3 {
 		b.schedule(ownedBy("acme"))
 	}
-	b.exec(`update @notification_queue set last_error = 'ann@example.com needs smtps://'`)
+	b.exec(`update @notification_queue set last_error = $1`, "ann@example.com needs smtps://")
 	for _, client := range []*notifyq.Client{b.client, b.client.ForTenant("acme")} {
 		require.Contains(t, b.health(client, "warning channel_failing").Problems[0].Text, `Last error: "* needs smtps://".`)
 	}
