@@ -34,7 +34,8 @@ const (
 type ReplayParams struct {
 	// Events has the bodies of notifyq's events: as JSON values, inside other JSON, or one on each line of a CSV file.
 	Events io.Reader
-	// VendorLog is text, CSV or JSON. Every Delivery.Key in it counts as sent, unless its record has a status such as "rejected".
+	// VendorLog is text, CSV or JSON. Every Delivery.Key in it counts as sent, unless its status is a failure. A job with an unknown
+	// status is left unchanged, and counts as failed.
 	VendorLog io.Reader
 	Operation Operation
 }
@@ -77,6 +78,10 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 	}
 	r := &replay{Replayed: Replayed{Ignored: h.Ignored}, c: c, op: p.Operation, events: h.Events, warnings: map[string]bool{}}
 	r.users, _ = c.directory.Load().(core.Restorer)
+	unclear, warning := h.ListUnclear()
+	for _, id := range unclear {
+		_ = r.note(&r.Sent, id, false, replayFailure(warning)) // does not stop the replay
+	}
 	// The audit entry comes first, so that an interrupted replay has one too.
 	err = c.inTx(ctx, func(q store.Querier) (err error) {
 		if r.secret, err = c.store.Secret(ctx, q); err != nil {
@@ -108,11 +113,11 @@ func (c *Client) readHistory(p *ReplayParams) (h journal.History, err error) {
 		field, before := [...]string{"Events", "VendorLog"}[i], len(h.Events)
 		if err := h.Read(input, i == 1); err != nil {
 			return h, invalid(field, err.Error())
-		} else if len(h.Events) == before {
+		} else if len(h.Events)+len(h.Unclear) == before {
 			return h, invalid(field, "must have "+[...]string{"an event that can be replayed", "the delivery key of a sent message"}[i])
 		}
 	}
-	if h.Sort(); len(h.Events) == 0 {
+	if h.Sort(); len(h.Events)+len(h.Unclear) == 0 {
 		return h, invalid("Events", "must be set if VendorLog is not")
 	}
 	for i := range h.Events {

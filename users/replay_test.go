@@ -110,6 +110,23 @@ func TestReplayBillsJobsOnTheDayTheyWereSent(t *testing.T) {
 	requireInvalid(t, "Events", err)
 }
 
+func TestReplayReadsOnlyTheStatusOfAVendorsLog(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	log := "Reference,Subject,Status\n"
+	var held uuid.UUID
+	for _, row := range [][2]string{{"ann", "Hi,Failed to send"}, {"bob", "Hi,permanent-failure"}, {"cy", `"Yoga, cancelled",delivered`}, {"di", "Hi,held"}} {
+		held = a.queueMail(row[0], "hi", notifyq.Notification{}).ID
+		log += held.String() + "," + row[1] + "\n"
+	}
+	ctx, warnings := root.WithWarnings(t.Context())
+	r, err := root.Replay(ctx, notifyq.ReplayParams{VendorLog: strings.NewReader(log)})
+	require.NoError(t, err)
+	require.Equal(t, []string{"ann@x.test hi", "bob@x.test hi", "di@x.test hi"}, a.run(0))
+	require.Equal(t, notifyq.Replayed{Sent: counts{Applied: 1, Failed: 1}, Ignored: 3, Failed: []uuid.UUID{held}}, r)
+	require.Contains(t, warnings(), `"held" (1)`)
+}
+
 func TestReplayDoesNotRepeatAnUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	for _, requestEvents := range []bool{true, false} {

@@ -38,7 +38,13 @@ func replayCommand() command {
 						return usageError("%s: %v", path, err)
 					}
 				}
-				if h.Sort(); len(h.Events) == 0 {
+				h.Sort()
+				if _, warning := h.ListUnclear(); warning != "" {
+					s.warn(warning)
+				}
+				if len(h.Events) == 0 && len(h.Unclear) > 0 {
+					return s.replayHistory(ctx, &h, *vendorLog, *reason) // sends nothing, and lists them
+				} else if len(h.Events) == 0 {
 					return usageError("found nothing to replay; pass files of events, or -vendor-log and files with delivery keys")
 				}
 				if err := s.approve(ctx, "Replay "+count(len(h.Events), "record")+"? This cannot be undone.", reason, *yes); err != nil {
@@ -51,7 +57,7 @@ func replayCommand() command {
 }
 
 func (s *session) readHistory(h *journal.History, path string, vendorLog bool) error {
-	from, before := s.Stdin, len(h.Events)
+	from, before := s.Stdin, len(h.Events)+len(h.Unclear)
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
@@ -64,7 +70,7 @@ func (s *session) readHistory(h *journal.History, path string, vendorLog bool) e
 	if err == nil {
 		err = h.Read(text, vendorLog)
 	}
-	if err == nil && len(h.Events) == before {
+	if err == nil && len(h.Events)+len(h.Unclear) == before {
 		s.warn(path + " has nothing to replay.")
 	}
 	return err
@@ -84,6 +90,8 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 		query.Set("reason", reason)
 	}
 	total := api.ReplayedHistory{Ignored: h.Ignored, Unmatched: []string{}, Failed: []string{}}
+	unclear, _ := h.ListUnclear()
+	total.Sent.Failed, total.Failed = len(unclear), append(total.Failed, unclear.Strings()...)
 	for rest := h.Events; len(rest) > 0; {
 		n := min(len(rest), replayPart)
 		if others := slices.IndexFunc(rest[:n], func(e journal.Event) bool { return !e.AboutJob() }); others > 0 && n < len(rest) {
@@ -131,7 +139,7 @@ func (s *session) printReplayed(r *api.ReplayedHistory) (err error) {
 	}
 	switch {
 	case len(r.Failed) > 0:
-		return &failure{exitRemain, "some events could not be applied; -o json lists them"}
+		return &failure{exitRemain, "some records could not be applied; -o json lists them"}
 	case matched == 0:
 		return &failure{exitNotFound, "nothing matches this database"}
 	}

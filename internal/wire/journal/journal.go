@@ -10,9 +10,8 @@ import (
 	"io"
 	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
+	"unicode"
 
 	"github.com/google/uuid"
 )
@@ -77,6 +76,8 @@ func (e *Event) Hashes() []string {
 type History struct {
 	Events  []Event
 	Ignored int // records that say nothing to apply
+	// Unclear has the jobs whose status in a vendor's log is not understood, with a description that is safe to log.
+	Unclear map[uuid.UUID]string
 }
 
 // Sort puts the events about jobs first, orders the rest by time, and removes duplicates.
@@ -86,6 +87,11 @@ func (h *History) Sort() {
 		return cmp.Or(bytes.Compare(x[:], y[:]), a.At.Compare(b.At), bytes.Compare(a.ID[:], b.ID[:]))
 	})
 	h.Events = slices.CompactFunc(h.Events, func(a, b Event) bool { return a.ID == b.ID && a.ID != uuid.Nil })
+	for i := range h.Events {
+		if h.Events[i].Type == Sent {
+			delete(h.Unclear, h.Events[i].JobID)
+		}
+	}
 }
 
 // Subject returns the job whose outcome e describes, or uuid.Max.
@@ -114,31 +120,48 @@ func (h *History) Read(r io.Reader, vendorLog bool) error {
 	}
 	text = bytes.ReplaceAll(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
 	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
-	add := h.addEvents
-	if vendorLog {
-		add = (&logReader{h, map[string][]Event{}, map[uuid.UUID]bool{}}).add
-	}
-	for rest := bytes.TrimSpace(text); len(rest) > 0; {
-		record, _, _ := bytes.Cut(rest, []byte("\n"))
-		if jsonStart.Match(record[:min(len(record), 32)]) {
+	log := newLogReader(h)
+	for rest := text; ; {
+		trimmed := bytes.TrimLeftFunc(rest, unicode.IsSpace)
+		if len(trimmed) == 0 {
+			break
+		}
+		blank := rest[:len(rest)-len(trimmed)]
+		rest = rest[bytes.LastIndexByte(blank, '\n')+1:] // a leading tab can be an empty cell
+		record, _, _ := bytes.Cut(trimmed, []byte("\n"))
+		isJSON := jsonStart.Match(record[:min(len(record), 32)])
+		if isJSON {
 			var value json.RawMessage
-			if json.NewDecoder(bytes.NewReader(rest)).Decode(&value) != nil {
+			if json.NewDecoder(bytes.NewReader(trimmed)).Decode(&value) != nil {
 				err = errors.New("must be complete JSON")
 			}
 			record = value
 		}
-		if err = cmp.Or(err, h.count(add, record, 0)); err != nil {
-			return fmt.Errorf("%w (line %d)", err, 1+bytes.Count(text[:cap(text)-cap(rest)], []byte("\n")))
+		after := trimmed[len(record):]
+		switch {
+		case err != nil:
+		case !vendorLog:
+			err = h.count(h.addEvents, record, 0)
+		case isJSON:
+			err = log.addJSON(record, 0)
+		default:
+			after, err = log.addRow(rest)
 		}
-		rest = bytes.TrimSpace(rest[len(record):])
+		if err != nil {
+			return fmt.Errorf("%w (line %d)", err, 1+bytes.Count(text[:len(text)-len(rest)], []byte("\n")))
+		}
+		rest = after
 	}
+	log.finish()
 	return nil
 }
+
+var errTooDeep = errors.New("must have at most 8 levels around a record")
 
 // count calls add, and notes a record that yields nothing.
 func (h *History) count(add func([]byte, int) error, record []byte, depth int) error {
 	if depth > maxDepth {
-		return errors.New("must have at most 8 levels around a record")
+		return errTooDeep
 	}
 	before := len(h.Events) + h.Ignored
 	err := add(record, depth)
@@ -151,21 +174,7 @@ func (h *History) count(add func([]byte, int) error, record []byte, depth int) e
 var (
 	jsonStart   = regexp.MustCompile(`^(\{\s*("|$)|\[\s*([{"]|$))`)
 	objectStart = regexp.MustCompile(`\{\s*\\?"`)
-	ownEvent    = regexp.MustCompile(`\b(attemptCount|decidedBy|suppressionId)\b`)
-	deliveryKey = regexp.MustCompile(`(?i)[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
-	listName    = regexp.MustCompile(`(?i)^(items|messages|data|events|records|results)$`)
-	// notSent matches a whole cell or value, so that a subject such as "Payment failed" does not count.
-	notSent = regexp.MustCompile(`(?i)(^|[,;\t|]|":)\s*"?(email\.|policy_|generation_)?` + failures + `"?\s*($|[,;\t|}])|\bstatus="?` + failures + `\b`)
-	// A server's log line has no cells, so any word outside quotes counts.
-	serverLine    = regexp.MustCompile(`^[^,;\t|{"]*\d\d:\d\d:\d\d[^\s,;|]*( [^\s,;|]+){2} `)
-	failureWord   = regexp.MustCompile(`(?i)^([^"]|"[^"]*")*[ (=\[]` + failures + `($|[ ):,\]])`)
-	queueLine     = regexp.MustCompile(`(?:\b(?:postfix[\w./-]*|sendmail|sm-mta)(?:\[\d+\])?: |"MESSAGE" ?: ?")(\w+): (.*)`)
-	queueAccepted = regexp.MustCompile(`^from=.*\(queue active\)|^milter-hold:|^to=.*, (status=sent|stat=(Sent|Deferred|queued))`)
-	logTime       = regexp.MustCompile(`(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)? ?(?:([+-]\d\d):?(\d\d)?)?|"timestamp":\s*"?(\d{10})`)
 )
-
-const failures = `(failed|(rendering )?failure|error|reject(ed|ion)?|refused|blocked|drop(ped)?|defer(red|ral)?|cancell?ed|expired|invalid|` +
-	`suppressed|undelivered|not[ _](sent|delivered)|dead_lettered)`
 
 // addEvents finds events in a record. A receiver may have stored them in an envelope, a JSON string or a CSV cell.
 func (h *History) addEvents(record []byte, depth int) (err error) {
@@ -253,74 +262,4 @@ func (h *History) addEvent(body []byte) error {
 	}
 	h.Events = append(h.Events, e)
 	return nil
-}
-
-// logReader reads one vendor's log.
-type logReader struct {
-	*History
-	offered map[string][]Event // by the mail server's queue ID
-	queued  map[uuid.UUID]bool // only the mail server decides about these keys, although its filters log them too
-}
-
-// addQueueLine follows a message by its queue ID, because a mail server logs the Message-ID before it accepts the message.
-func (h *logReader) addQueueLine(record []byte, id, text string) {
-	if queueAccepted.MatchString(text) {
-		h.Events = append(h.Events, h.offered[id]...)
-		delete(h.offered, id)
-	} else if strings.HasPrefix(text, "message-id=") || strings.Contains(text, ", msgid=") {
-		h.offered[id] = keysIn(record) // queue IDs are reused
-		for _, e := range h.offered[id] {
-			h.queued[e.JobID] = true
-		}
-	}
-}
-
-func keysIn(record []byte) (sent []Event) {
-	at := timeIn(string(record))
-	for _, key := range deliveryKey.FindAll(record, -1) {
-		sent = append(sent, Event{Type: Sent, JobID: uuid.MustParse(string(key)), At: at})
-	}
-	return sent
-}
-
-func reportsFailure(record []byte) bool {
-	return notSent.Match(bytes.ReplaceAll(record, []byte(`\"`), []byte(`"`))) || serverLine.Match(record) && failureWord.Match(record)
-}
-
-// add takes every delivery key in a record as sent, unless the record reports a failure.
-func (h *logReader) add(record []byte, depth int) (err error) {
-	var object map[string]json.RawMessage
-	var parts []json.RawMessage
-	if json.Unmarshal(record, &parts) != nil && json.Unmarshal(record, &object) == nil {
-		for name, value := range object {
-			var list []json.RawMessage
-			if listName.MatchString(name) && json.Unmarshal(value, &list) == nil && deliveryKey.Match(value) {
-				parts = append(parts, list...)
-			}
-		}
-	}
-	for _, part := range parts {
-		err = cmp.Or(err, h.count(h.add, part, depth+1))
-	}
-	switch line := queueLine.FindSubmatch(record); {
-	case parts != nil:
-	case line != nil:
-		h.addQueueLine(record, string(line[1]), string(line[2]))
-	case bytes.Contains(record, []byte("eventId")) && ownEvent.Match(record):
-		return errors.New("must be a vendor's log, but has notifyq's events")
-	case !reportsFailure(record):
-		h.Events = append(h.Events, slices.DeleteFunc(keysIn(record), func(e Event) bool { return h.queued[e.JobID] })...)
-	}
-	return err
-}
-
-// timeIn returns the first time in a record, or zero. The default zone is UTC.
-func timeIn(record string) (at time.Time) {
-	if m := logTime.FindStringSubmatch(record); m != nil && m[5] != "" {
-		seconds, _ := strconv.ParseInt(m[5], 10, 64)
-		at = time.Unix(seconds, 0)
-	} else if m != nil {
-		at, _ = time.Parse("2006-01-02 15:04:05 -0700", strings.Join(m[1:3], " ")+" "+cmp.Or(m[3], "+00")+cmp.Or(m[4], "00"))
-	}
-	return at.UTC()
 }

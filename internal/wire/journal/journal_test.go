@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -88,6 +90,79 @@ func TestOnlyAcceptedMessagesCountAsSent(t *testing.T) {
 	require.Empty(t, h.Events, "a report can be about a staging copy's job")
 }
 
+// logs have the outcome for KEY: "sent", "" or the description of an unclear status.
+var logs = map[string]string{
+	"id,subject,status\nKEY,Hello,Failed to send":                               "",
+	"id,subject,status\nKEY,Hello,permanent-failure":                            "",
+	"id,subject,status\nKEY,Hello,Failed: mailbox full":                         "",
+	"id,subject,status\nKEY,\"Yoga, cancelled\",delivered":                      "sent",
+	"id;subject;Status\nKEY;Cancelled;Delivered":                                "sent",
+	"subject\tid\tstatus\n\tKEY\tDELIVERED":                                     "sent",
+	"id,body,status\nKEY,\"Hello,\n{\"\"a\"\"\nbye\",undelivered":               "",
+	"id,subject,status\nKEY,Re: postfix: queue: full,sent":                      "sent",
+	"id,subject,status\nKEY,Hello,quarantined":                                  `"quarantined"`,
+	"id,subject,status\nKEY,Hello,Sent (maybe)":                                 "other text",
+	"id,subject,status\nKEY,Hello,ann@x.test":                                   "other text",
+	"id,subject,status\nKEY,Hello":                                              "an empty status",
+	"id,subject,status\nKEY,Yoga, cancelled,delivered":                          "a row with more cells than the header",
+	"Report\nStatus,All\n\nprocessed,id,event\n,KEY,drop":                       "",
+	"id,subject,status\nOTHER,a,failed\n,Event,sent\nKEY,error,sent":            "sent",
+	"id,status\nOTHER,failed\nstatus;subject;id\nsent;Cancelled;KEY":            "sent",
+	"Reference,Type,Status\nKEY,email,Email address doesn’t exist":              "",
+	"processed,event,type,unique_args\n,bounce,blocked,\"{KEY}\"":               "sent",
+	"client_ref,status,error_code\nKEY,unknown,1":                               `"unknown"`,
+	"id,last_delivery_event,last_engagement_event\nKEY,SEND,":                   "sent",
+	"id,Status,Delivery status\nKEY,OK,Failed to send":                          "",
+	"id,Status,Delivery status\nKEY,Cancelled,Delivered":                        "sent",
+	"id,Payment status,Status\nKEY,failed,delivered":                            "sent",
+	"id,status,event\nKEY,success,rejected":                                     `"success" beside "rejected"`,
+	"id,type\nKEY,sms":                                                          "sent",
+	"id,result\nOTHER,failed\nKEY,held":                                         `"held"`,
+	"id,event\nKEY,accepted\nKEY,bounced":                                       "sent",
+	"id,event\nKEY,processed\nKEY,deferred":                                     "sent",
+	"id,event\nKEY,rejected\nKEY,accepted":                                      "sent",
+	"id,event\nKEY,delivered\nKEY,failed\nKEY,archived":                         "sent",
+	"id,event\nKEY,queued\nKEY,failed":                                          "",
+	"id,event,severity\nKEY,accepted,\nKEY,failed,temporary":                    "sent",
+	"id,event,at\nKEY,failed,2026-01-02 03:04:06\nKEY,sent,2026-01-02 03:04:05": "",
+
+	`{"event":"bounce","status":"5.1.1","type":"blocked","notifyq":"KEY"}`:                                       "sent",
+	`{"subject":"Cancelled","last_event":"delivered","tags":[{"name":"notifyq","value":"KEY"}]}`:                 "sent",
+	`{"type":"email.held","data":{"tags":{"notifyq":"KEY","status":"sent"}}}`:                                    `"email.held"`,
+	`{"event-data":{"event":"delivered","delivery-status":{"code":250},"user-variables":{"a":"KEY"}}}`:           "sent",
+	`{"Type":"Notification","Message":"{\"eventType\":\"Rendering Failure\",\"mail\":{\"id\":\"KEY\"}}"}`:        "",
+	`{"RecordType":"Delivery","Tag":"cancelled","Metadata":{"notifyq":"KEY","status":"failed"}}`:                 "sent",
+	`{"notifications":[{"reference":"OTHER","status":"technical-failure"},{"reference":"KEY","status":"sent"}]}`: "sent",
+	`{"status":"ok","data":{"id":"KEY","status":"Failed to send"}}`:                                              "",
+	`{"status":"ok","data":{"items":[{"id":"OTHER","status":"failed"},{"id":"KEY","status":"held"}]}}`:           `"held"`,
+	`received {"id":"KEY","subject":"Cancelled","status":"delivered"}`:                                           "sent",
+	`id=KEY subject="a status=sent" status=permanent-failure`:                                                    "",
+
+	"KEY,\"Yoga, cancelled\",delivered": "sent",
+	"status,line\ninfo,mx postfix/cleanup[7]: 4F: message-id=<KEY@x.test>\ninfo,\"" + strings.TrimSpace(active) + `"`: "sent",
+	"KEY,Failed to send":    "",
+	"id,subject\nKEY,Hello": "sent",
+}
+
+var withKeys = strings.NewReplacer("KEY", key, "OTHER", other)
+
+func TestOnlyTheStatusColumnDecides(t *testing.T) {
+	t.Parallel()
+	for text, want := range logs {
+		var h History
+		require.NoError(t, h.Read(strings.NewReader(withKeys.Replace(text)), true), text)
+		got := h.Unclear[uuid.MustParse(key)]
+		for _, e := range h.Events {
+			assert.Equal(t, key, e.JobID.String(), text)
+			got = "sent"
+		}
+		assert.Equal(t, want, got, text)
+	}
+	for _, text := range []string{"id,status\n\"KEY,sent\nOTHER,failed", "id,a,status\nKEY,\"a,failed\nOTHER,\"b\",sent"} {
+		require.ErrorContains(t, new(History).Read(strings.NewReader(withKeys.Replace(text)), true), "must close every quoted cell (line 2)")
+	}
+}
+
 func TestDamagedInputIsRefused(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
@@ -107,6 +182,9 @@ func FuzzRead(f *testing.F) {
 	for text, vendorLog := range inputs {
 		f.Add(text, vendorLog)
 	}
+	for text := range logs {
+		f.Add(withKeys.Replace(text), true)
+	}
 	f.Fuzz(func(t *testing.T, text string, vendorLog bool) {
 		var h History
 		if err := h.Read(strings.NewReader(text), vendorLog); err != nil {
@@ -114,6 +192,18 @@ func FuzzRead(f *testing.F) {
 		}
 		for _, e := range h.Events {
 			require.True(t, !vendorLog || e.Type == Sent && strings.Contains(strings.ToLower(text), e.JobID.String()))
+			require.NotContains(t, h.Unclear, e.JobID)
+		}
+		_, warning := h.ListUnclear()
+		require.NotRegexp(t, `@|\n|`+key, warning)
+
+		// No subject changes the outcome of its row.
+		if subject := `"` + strings.ReplaceAll(text, `"`, `""`) + `"`; !deliveryKey.MatchString(text) {
+			var table History
+			if table.Read(strings.NewReader("id,subject,status\n"+key+","+subject+",sent\n"+other+","+subject+",failed"), true) == nil {
+				require.Len(t, table.Events, 1)
+				require.Equal(t, key, table.Events[0].JobID.String())
+			}
 		}
 	})
 }

@@ -1,0 +1,311 @@
+package journal
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+)
+
+// This file finds the records of a vendor's log. status.go says what they mean.
+
+var (
+	ownEvent      = regexp.MustCompile(`\b(attemptCount|decidedBy|suppressionId)\b`)
+	deliveryKey   = regexp.MustCompile(`(?i)[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
+	queueLine     = regexp.MustCompile(`(?:\b(?:postfix[\w./-]*|sendmail|sm-mta)(?:\[\d+\])?: |"MESSAGE" ?: ?")(\w+): (.*)`)
+	queueText     = regexp.MustCompile(`^(from|to|message-id)=|^milter-`)
+	queueAccepted = regexp.MustCompile(`^from=.*\(queue active\)|^milter-hold:|^to=.*, (status=sent|stat=(Sent|Deferred|queued))`)
+	logTime       = regexp.MustCompile(`(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)? ?(?:([+-]\d\d):?(\d\d)?)?|"timestamp":\s*"?(\d{10})`)
+	// A header has no address, time or long number.
+	dataRow = regexp.MustCompile(`@\w+\.|\d:\d\d|\d{5}`)
+)
+
+const delimiters = ",;\t|"
+
+// logReader reads one vendor's log.
+type logReader struct {
+	*History
+	offered map[string][]Event // by the mail server's queue ID
+	queued  map[uuid.UUID]bool // only the mail server decides about these keys, although its filters log them too
+	records []logRecord
+	// proven has the ambiguous names, such as "type", that hold a status somewhere in this log.
+	proven map[string]bool
+
+	// The current table, if it has a status column.
+	header    []string
+	delimiter string
+	hasRows   bool
+}
+
+// A logRecord has delivery keys.
+type logRecord struct {
+	keys   []Event
+	status status
+	guess  verdict // applies if the record has no status
+}
+
+func newLogReader(h *History) *logReader {
+	return &logReader{History: h, offered: map[string][]Event{}, queued: map[uuid.UUID]bool{}, proven: map[string]bool{}}
+}
+
+// addRow reads the line or table row at the start of text, and returns the rest.
+func (h *logReader) addRow(text []byte) (rest []byte, err error) {
+	line, rest, _ := bytes.Cut(text, []byte("\n"))
+	if h.header == nil {
+		h.readHeader(line)
+		return rest, h.add(line, statusOfLine(line))
+	}
+	cells, rest, closed := cutRow(text, h.delimiter)
+	if !closed {
+		return nil, errors.New("must close every quoted cell")
+	}
+	row, found := text[:len(text)-len(rest)], h.statusOfRow(cells)
+	if deliveryKey.Match(row) {
+		h.hasRows = true
+	} else if !h.hasRows || found.verdict == unclear { // a title can look like a header, and files can be concatenated
+		h.readHeader(line)
+	}
+	return rest, h.add(row, found)
+}
+
+// readHeader starts a table if line names a status column.
+func (h *logReader) readHeader(line []byte) {
+	if dataRow.Match(line) || deliveryKey.Match(line) {
+		return
+	}
+	most := 1
+	for _, delimiter := range strings.Split(delimiters, "") {
+		names, _, _ := cutRow(line, delimiter)
+		for i, name := range names {
+			names[i] = fieldName(name)
+		}
+		if len(names) > most && slices.ContainsFunc(names, func(name string) bool { return rankOf(name) != notStatus }) {
+			h.header, h.delimiter, h.hasRows, most = names, delimiter, false, len(names)
+		}
+	}
+}
+
+func (h *logReader) statusOfRow(cells []string) status {
+	fields := make([]field, len(h.header))
+	for i, name := range h.header {
+		if fields[i].name = name; i < len(cells) {
+			fields[i].value = cells[i]
+		}
+	}
+	found := statusOf(fields)
+	if len(cells) > len(h.header) { // an unquoted delimiter has shifted the cells
+		found.verdict, found.text = unclear, "a row with more cells than the header"
+	}
+	return found
+}
+
+// cutRow splits the first row of text at any of the given delimiters. Unlike encoding/csv, it accepts stray quotes within a line,
+// and still notices an unclosed quote that would swallow later rows.
+func cutRow(text []byte, delimiters string) (cells []string, rest []byte, closed bool) {
+	var cell []byte
+	var quoted, wasQuoted, multiline bool
+	for i, c := range text {
+		switch {
+		case quoted && c == '"':
+			quoted, wasQuoted = false, true
+		case quoted:
+			cell, multiline = append(cell, c), multiline || c == '\n'
+		case c == '\n':
+			return append(cells, string(cell)), text[i+1:], true
+		case strings.IndexByte(delimiters, c) >= 0:
+			cells = append(cells, string(cell))
+			cell, wasQuoted, multiline = cell[:0], false, false
+		case c == '"' && wasQuoted: // a doubled quote
+			cell, quoted = append(cell, c), true
+		case c == '"' && len(bytes.TrimSpace(cell)) == 0:
+			cell, quoted = cell[:0], true
+		case multiline && c != ' ': // the supposed closing quote opens a cell of a later row
+			return cells, nil, false
+		default:
+			cell, wasQuoted = append(cell, c), false
+		}
+	}
+	return append(cells, string(cell)), nil, !quoted
+}
+
+// addJSON reads a record, or a list of them.
+func (h *logReader) addJSON(value []byte, depth int) (err error) {
+	if depth > maxDepth {
+		return errTooDeep
+	}
+	parts := recordsIn(value, depth)
+	if len(parts) == 0 {
+		return h.add(value, statusOfJSON(value, depth))
+	}
+	for _, part := range parts {
+		err = cmp.Or(err, h.addJSON(part, depth+1))
+	}
+	return err
+}
+
+var listName = regexp.MustCompile(`^(items|messages|data|events|records|results)$`)
+
+// recordsIn returns the elements of an array, or of an object's lists of messages.
+func recordsIn(value []byte, depth int) (records []json.RawMessage) {
+	if json.Unmarshal(value, &records) == nil || depth > maxDepth {
+		return records
+	}
+	hasStatus := func(record json.RawMessage) bool {
+		found := statusOfJSON(record, depth)
+		return found.verdict != absent && found.ambiguous == "" && deliveryKey.Match(record)
+	}
+	for _, m := range membersOf(value) {
+		switch {
+		case m.value[0] != '[' && !envelopeName.MatchString(m.name), !deliveryKey.Match(m.value):
+		case m.value[0] != '[':
+			records = append(records, recordsIn(m.value, depth+1)...)
+		default:
+			if list := recordsIn(m.value, depth+1); listName.MatchString(m.name) || slices.ContainsFunc(list, hasStatus) {
+				records = append(records, list...)
+			}
+		}
+	}
+	return records
+}
+
+type member struct {
+	name  string // from fieldName
+	value json.RawMessage
+}
+
+// membersOf returns the members of a JSON object, which may be stored in a string.
+func membersOf(value []byte) (members []member) {
+	var text string
+	if bytes.HasPrefix(value, []byte(`"`)) && json.Unmarshal(value, &text) == nil {
+		value = []byte(text)
+	}
+	var object map[string]json.RawMessage
+	_ = json.NewDecoder(bytes.NewReader(value)).Decode(&object) // other values have no members
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		members = append(members, member{fieldName(name), object[name]})
+	}
+	return members
+}
+
+// add notes one record. A mail server's line may be inside a record whose status is only a log level.
+func (h *logReader) add(record []byte, found status) error {
+	if line := queueLine.FindSubmatch(record); line != nil && (found.verdict <= unclear || queueText.Match(line[2])) {
+		before := len(h.Events)
+		if h.addQueueLine(record, string(line[1]), string(line[2])); len(h.Events) == before {
+			h.Ignored++
+		}
+		return nil
+	}
+	if bytes.Contains(record, []byte("eventId")) && ownEvent.Match(record) {
+		return errors.New("must be a vendor's log, but has notifyq's events")
+	}
+	r := logRecord{keys: slices.DeleteFunc(keysIn(record), func(e Event) bool { return h.queued[e.JobID] })}
+	if len(r.keys) == 0 {
+		h.Ignored++
+		return nil
+	}
+	if r.status = found; r.status.verdict > unclear {
+		h.proven[r.status.ambiguous] = true
+	} else {
+		r.guess = guessFrom(record)
+	}
+	h.records = append(h.records, r)
+	return nil
+}
+
+// finish decides about each key. One record of a message that went out is enough, and otherwise the latest record counts.
+func (h *logReader) finish() {
+	latest, sent := map[uuid.UUID]*logRecord{}, map[uuid.UUID]bool{}
+	for i := range h.records {
+		r := &h.records[i]
+		if s := &r.status; s.verdict == absent || s.ambiguous != "" && !h.proven[s.ambiguous] {
+			s.verdict = r.guess
+		}
+		for _, e := range r.keys {
+			sent[e.JobID] = sent[e.JobID] || r.status.verdict == wentOut
+			if last := latest[e.JobID]; r.status.verdict != postponed && (last == nil || !e.At.Before(last.keys[0].At)) {
+				latest[e.JobID] = r
+			}
+		}
+	}
+	for id, r := range latest {
+		if sent[id] = sent[id] || r.status.verdict == accepted; !sent[id] && r.status.verdict == unclear {
+			if h.Unclear == nil {
+				h.Unclear = map[uuid.UUID]string{}
+			}
+			h.Unclear[id] = r.status.text
+		}
+	}
+	for _, r := range h.records {
+		used := false
+		for _, e := range r.keys {
+			if sent[e.JobID] && r.status.verdict >= accepted {
+				h.Events, used = append(h.Events, e), true
+			}
+			used = used || r.status.verdict == unclear && h.Unclear[e.JobID] != ""
+		}
+		if !used {
+			h.Ignored++
+		}
+	}
+}
+
+// ListUnclear returns the IDs in h.Unclear in order, and a warning that names their 20 most frequent statuses.
+func (h *History) ListUnclear() (ids uuid.UUIDs, warning string) {
+	if len(h.Unclear) == 0 {
+		return nil, ""
+	}
+	counts := map[string]int{}
+	for _, text := range h.Unclear {
+		counts[text]++
+	}
+	texts := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
+	texts = texts[:min(len(texts), 20)]
+	for i, text := range texts {
+		texts[i] = fmt.Sprintf("%s (%d)", text, counts[text])
+	}
+	ids = slices.SortedFunc(maps.Keys(h.Unclear), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
+	return ids, "Some messages have an unknown status, so workers would send them again: " + strings.Join(texts, ", ") +
+		". Change each status to sent or failed, and repeat the replay."
+}
+
+// addQueueLine follows a message by its queue ID, because a mail server logs the Message-ID before it accepts the message.
+func (h *logReader) addQueueLine(record []byte, id, text string) {
+	if queueAccepted.MatchString(text) {
+		h.Events = append(h.Events, h.offered[id]...)
+		delete(h.offered, id)
+	} else if strings.HasPrefix(text, "message-id=") || strings.Contains(text, ", msgid=") {
+		h.offered[id] = keysIn(record) // queue IDs are reused
+		for _, e := range h.offered[id] {
+			h.queued[e.JobID] = true
+		}
+	}
+}
+
+func keysIn(record []byte) (sent []Event) {
+	at := timeIn(string(record))
+	for _, key := range deliveryKey.FindAll(record, -1) {
+		sent = append(sent, Event{Type: Sent, JobID: uuid.MustParse(string(key)), At: at})
+	}
+	return sent
+}
+
+// timeIn returns the first time in a record, or zero. The default zone is UTC.
+func timeIn(record string) (at time.Time) {
+	if m := logTime.FindStringSubmatch(record); m != nil && m[5] != "" {
+		seconds, _ := strconv.ParseInt(m[5], 10, 64)
+		at = time.Unix(seconds, 0)
+	} else if m != nil {
+		at, _ = time.Parse("2006-01-02 15:04:05 -0700", strings.Join(m[1:3], " ")+" "+cmp.Or(m[3], "+00")+cmp.Or(m[4], "00"))
+	}
+	return at.UTC()
+}
