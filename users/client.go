@@ -190,16 +190,16 @@ func (c *Client) atomically(ctx context.Context, what string, do func(q store.Qu
 	return c.inUnit(ctx, what, nil, func(u *store.Unit) error { return do(u) })
 }
 
-// inUnit is atomically for a call that defers statements, or starts with shared advisory locks.
-func (c *Client) inUnit(ctx context.Context, what string, sharedLocks []string, do func(u *store.Unit) error) error {
+// inUnit is atomically for a call that defers statements, or starts with a lock.
+func (c *Client) inUnit(ctx context.Context, what string, lock *store.Lock, do func(u *store.Unit) error) error {
 	return c.read(ctx, what, func(q store.Querier) error {
 		if c.joined() {
-			return store.Atomically(ctx, q, sharedLocks, do)
+			return store.Atomically(ctx, q, lock, do)
 		}
 		if err := c.core.Store.Detect(ctx, q); err != nil {
 			return err
 		}
-		return dbpool.RetryConflicts(ctx, func() error { return store.Atomically(ctx, q, sharedLocks, do) })
+		return dbpool.RetryConflicts(ctx, func() error { return store.Atomically(ctx, q, lock, do) })
 	})
 }
 

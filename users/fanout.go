@@ -214,7 +214,7 @@ func (f *fanOut) differs(a *addressee, fingerprint, hash []byte) bool {
 	return !bytes.Equal(fingerprint, f.fingerprint) || len(hash) > 0 && !bytes.Equal(hash, a.hash)
 }
 
-// load reads the category and locks the users. Its snapshot is taken after the locks of stripesOf.
+// load reads the category and locks the users. Its snapshot is taken after sharedLock.
 func (f *fanOut) load(ctx context.Context) error {
 	f.known, f.chosen = make(map[string]*addressee, len(f.n.To)), map[uuid.UUID]choices{}
 	var row addressee

@@ -93,10 +93,10 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		f = &fanOut{c: c, q: u, n: &n, fingerprint: fingerprint, secrets: secrets, contended: f.contended}
 		return f.run(ctx)
 	}
-	err := c.inUnit(ctx, "notify", c.stripesOf(&n), attempt)
+	err := c.inUnit(ctx, "notify", c.sharedLock(&n), attempt)
 	if errors.Is(err, errRaced) {
 		f.contended = true
-		err = c.inUnit(ctx, "notify", c.stripesOf(&n), attempt)
+		err = c.inUnit(ctx, "notify", c.sharedLock(&n), attempt)
 	}
 	if err != nil {
 		return Result{}, err

@@ -4,18 +4,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
-	"fmt"
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
-	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 )
@@ -122,9 +118,8 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 	if r.Group != "" {
 		name, clearSQL, noticesSQL, jobsSQL = r.Group, retractGroupSQL, noticesOfGroupSQL, jobsOfGroupSQL
 	}
-	var oldSnapshot, ungrouped bool
-	var now time.Time
-	err = c.query(ctx, q, excludeNoticesSQL, []any{c.stripe(name)}, []any{nil, &oldSnapshot, &now}, nil)
+	var ungrouped bool
+	now, oldSnapshot, err := c.lockExclusively(ctx, q, r)
 	if err == nil && oldSnapshot {
 		err = c.checkSnapshot(ctx, q, noticesSQL, name)
 	}
@@ -214,74 +209,6 @@ func (c *Client) ids(ctx context.Context, q store.Querier, sql string, args ...a
 		return nil
 	})
 	return ids, err
-}
-
-// Notify takes shared locks on its key and group, and Retract takes an exclusive one, so each sees what the other has stored.
-// Names share a fixed number of locks, because a transaction with many notices would otherwise fill the server's lock table.
-const (
-	noticeStripes = 1024
-
-	oldSnapshotSQL    = `current_setting('transaction_isolation') in ('repeatable read', 'serializable')`
-	excludeNoticesSQL = `select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text, ` + oldSnapshotSQL + `, statement_timestamp()`
-
-	staleSnapshotSQL = `do $$ begin raise serialization_failure using message = 'the notice was stored by a concurrent transaction'; end $$`
-)
-
-func (c *Client) stripe(name string) string {
-	sum := sha256.Sum256([]byte(c.tenant + "\n" + name))
-	return fmt.Sprintf("notifyq notices\n%s\n%04d", c.prefix, binary.BigEndian.Uint16(sum[:])%noticeStripes)
-}
-
-// stripesOf returns the locks that Notify shares, in lock order.
-func (c *Client) stripesOf(n *Notice) []string {
-	if n.Group == "" {
-		return []string{c.stripe(n.Key)}
-	}
-	key, group := c.stripe(n.Key), c.stripe(n.Group)
-	return []string{min(key, group), max(key, group)}
-}
-
-// checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.
-// Only another connection can see them.
-func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL, name string) error {
-	seen, err := c.ids(ctx, q, noticesSQL, c.tenant, name)
-	if err != nil {
-		return err
-	}
-	visible := make(map[uuid.UUID]bool, len(seen))
-	for _, id := range seen {
-		visible[id] = true
-	}
-	committed, err := c.committedIDs(ctx, noticesSQL, c.tenant, name)
-	for _, id := range committed {
-		if err == nil && !visible[id] {
-			_, err = q.Exec(ctx, staleSnapshotSQL)
-		}
-	}
-	return err
-}
-
-// committedIDs is ids on another connection. It opens one if the pool has none to spare, because callers' transactions may hold
-// them all.
-func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (ids uuid.UUIDs, err error) {
-	brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-	defer cancel()
-	if conn, err := c.pool.Acquire(brief); err == nil {
-		defer conn.Release()
-		err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
-			ids, err = c.ids(ctx, tx, sql, args...)
-			return err
-		})
-		return ids, err
-	}
-	own, err := dbpool.GuardedPool(ctx, c.pool, 1, c.core.Log)
-	if err != nil {
-		return nil, err
-	}
-	defer dbpool.ClosePool(own, time.Second)
-	ctx, cancel = context.WithTimeout(ctx, markTimeout) // a pooler may have none either
-	defer cancel()
-	return c.ids(ctx, own, sql, args...)
 }
 
 // A mark says that a key was retracted, either in one group or in all. Like a version, it is a row of user_notices with hashes

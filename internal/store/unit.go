@@ -28,6 +28,12 @@ type Unit struct {
 	preparing *pgx.Conn // the caller's connection, if it prepares statements; see openSavepoint
 }
 
+// A Lock is an SQL expression of type text that takes locks, and its arguments.
+type Lock struct {
+	SQL  string
+	Args []any
+}
+
 type deferred struct {
 	sql     string
 	args    []any
@@ -36,22 +42,22 @@ type deferred struct {
 
 const (
 	// One statement does all of this, because database/sql needs a round trip for each.
-	beginUnitSQL = `
+	unitSettingsSQL = `
 select current_setting('server_encoding'), current_setting('client_encoding'),
-       current_setting('transaction_isolation') in ('repeatable read', 'serializable'),
-       (select count(pg_advisory_xact_lock_shared(hashtextextended(name, 0))) from unnest($1::text[]) name), ` + keepAndPinSQL
+       current_setting('transaction_isolation') in ('repeatable read', 'serializable'), `
+	beginUnitSQL = unitSettingsSQL + keepAndPinSQL
 
 	noTransactionCode = "25P01"
 	endUnitTimeout    = 10 * time.Second
 )
 
 // Atomically runs do as a Unit. q is a caller's transaction, which stays usable after an error, or a pool, for a transaction
-// like that of InTx. The named advisory locks are taken first, in order and in shared mode.
-func Atomically(ctx context.Context, q Querier, sharedLocks []string, do func(u *Unit) error) error {
+// like that of InTx. lock is taken first, and may be nil.
+func Atomically(ctx context.Context, q Querier, lock *Lock, do func(u *Unit) error) error {
 	u := &Unit{q: q, savepoint: "notifyq_unit"}
 	switch q := q.(type) {
 	case *pgxpool.Pool:
-		return onConn(ctx, q, func(conn *pgx.Conn) error { return u.inOwnTx(ctx, conn, sharedLocks, do) })
+		return onConn(ctx, q, func(conn *pgx.Conn) error { return u.inOwnTx(ctx, conn, lock, do) })
 	case *sqlQuerier:
 		defer func(was bool) { q.begun = was }(q.begun)
 		q.begun = true // the savepoint and beginUnitSQL make its checks
@@ -68,15 +74,15 @@ func Atomically(ctx context.Context, q Querier, sharedLocks []string, do func(u 
 			}
 		}
 	}
-	return u.inSavepoint(ctx, sharedLocks, do)
+	return u.inSavepoint(ctx, lock, do)
 }
 
-func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, sharedLocks []string, do func(u *Unit) error) error {
+func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(u *Unit) error) error {
 	if err := checkEncoding(conn); err != nil {
 		return err
 	}
 	u.q, u.send, u.savepoint = conn, conn.SendBatch, ""
-	err := u.run(ctx, beginSQL, sharedLocks, do)
+	err := u.run(ctx, beginSQL, lock, do)
 	if err == nil {
 		u.Defer(`select `+committingSQL+`, `+durabilityWriteSQL, nil, nil)
 		err = u.query(ctx, `commit`, nil, nil)
@@ -87,10 +93,10 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, sharedLocks []string
 	return committed(ctx, conn)
 }
 
-func (u *Unit) inSavepoint(ctx context.Context, sharedLocks []string, do func(u *Unit) error) error {
+func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) error) error {
 	// The caller may commit after ctx has ended or do has panicked, so the savepoint must be resolved regardless.
 	defer u.undo(ctx)
-	if err := u.run(ctx, `savepoint `+u.savepoint, sharedLocks, do); Code(err) == noTransactionCode {
+	if err := u.run(ctx, `savepoint `+u.savepoint, lock, do); Code(err) == noTransactionCode {
 		return ErrNoTransaction
 	} else if err != nil {
 		return err
@@ -115,17 +121,28 @@ func (u *Unit) undo(ctx context.Context) {
 	}
 }
 
-func (u *Unit) run(ctx context.Context, begin string, sharedLocks []string, do func(u *Unit) error) error {
+func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Unit) error) error {
 	u.Defer(begin, nil, func(rows pgx.Rows) error {
 		err := skipRows(rows)
 		u.open = err == nil
 		return err
 	})
-	u.Defer(beginUnitSQL, []any{sharedLocks}, func(rows pgx.Rows) error {
-		var server, client string
-		_, err := pgx.ForEachRow(rows, []any{&server, &client, &u.OldSnapshot, nil, nil}, func() error { return requireUTF8(server, client) })
+	var server, client string
+	targets := []any{&server, &client, &u.OldSnapshot, nil}
+	check := func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, targets, func() error { return requireUTF8(server, client) })
 		return err
-	})
+	}
+	switch {
+	case lock == nil:
+		u.Defer(beginUnitSQL, nil, check)
+	case u.send == nil: // saves a round trip
+		targets = append(targets, nil)
+		u.Defer(unitSettingsSQL+lock.SQL+`, `+keepAndPinSQL, lock.Args, check)
+	default: // the lock may use the schema, which an opening statement must not
+		u.Defer(beginUnitSQL, nil, check)
+		u.Defer(`select `+lock.SQL, lock.Args, nil)
+	}
 	if err := do(u); err != nil {
 		return err
 	}
@@ -154,7 +171,7 @@ func (u *Unit) Flush(ctx context.Context) error {
 	return u.openSavepoint(ctx, all[:openingStatements], all[openingStatements:])
 }
 
-// openingStatements is the number of statements that run defers. They use no table.
+// openingStatements is the number of statements that begin a unit. They use nothing of the schema.
 const openingStatements = 2
 
 // openSavepoint runs the first batch. pgx prepares a batch's new statements before it runs any. That can fail, as on a locked table,

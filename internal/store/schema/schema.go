@@ -14,7 +14,7 @@ import (
 const (
 	// Version is the number of the last migration. The code runs with any schema of at least this version: migrations
 	// are additive, so that workers of the previous release keep running during an upgrade.
-	Version = 54
+	Version = 55
 	// Default is the default schema name.
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
@@ -40,7 +40,7 @@ func Tables() []string {
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
 		"tenant_endpoints", "webhook_deliveries", "tenant_senders",
 		"tenant_limits", "tenant_backlogs", "tenant_purges", "finished_jobs",
-		"users", "user_contacts", "user_preferences", "user_categories", "user_notices",
+		"users", "user_contacts", "user_preferences", "user_categories", "user_notices", "notice_locks",
 		consoleSeals, consoleSignouts, apiKeys,
 	}
 }
@@ -54,7 +54,7 @@ func Rights(table string) []string {
 		return []string{"SELECT"}
 	case "operations", "suppression_secret", consoleSeals:
 		return []string{"SELECT", "INSERT"}
-	case "claim_marks", "worker_options", consoleSignouts:
+	case "claim_marks", "worker_options", "notice_locks", consoleSignouts:
 		return []string{"SELECT", "INSERT", "DELETE"}
 	case "tenant_limits", "tenant_purges", "tenant_usage", "tenant_rates", "channel_states", "provider_rates", "webhook_endpoints":
 		return []string{"SELECT", "INSERT", "UPDATE"}
@@ -98,6 +98,7 @@ func ServiceFunctions() []string {
 		"sensitive_placeholder", "add_fallback", "settle_fallbacks", "decide_fallbacks", "fallback_verdict",
 		"group_subqueue", "cancel_jobs", "replace_group", "sweep_group",
 		"backlog_room", "backlog_room_for", "scheduling_limits", "check_limits", "check_request_limits", "cap_room",
+		"lock_notices",
 	}
 }
 

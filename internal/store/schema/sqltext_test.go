@@ -30,6 +30,7 @@ var joined = map[string]struct {
 	"internal/store/schema/schema.go":       {1, "Quote"},
 	"internal/store/store.go":               {1, "expand, which quotes; the parts are constants and numbers of states"},
 	"internal/store/citus.go":               {2, "constants that rewrite our own statements"},
+	"internal/store/unit.go":                {2, "constants, and a Lock, which is a constant with schema.Quote"},
 	"internal/store/list.go":                {1, "constant parts, chosen by the filters, and index scans"},
 	"internal/store/failures.go":            {1, walks},
 	"internal/store/requests.go":            {1, "constants"},

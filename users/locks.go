@@ -1,0 +1,105 @@
+package users
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/notifyq/notifyq/internal/postgres/dbpool"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Notify takes shared locks on its key and group, and Retract takes an exclusive one, so each sees what the other has stored.
+// Each name has its own lock; see lock_notices in migrate/functions.
+const (
+	// $2 has the stripes.
+	sharedLockSQL = `
+concat((select count(pg_advisory_xact_lock_shared(hashtextextended(name, 0))) from unnest($2::text[]) name), @lock_notices($1::text[], false))`
+
+	exclusiveLockSQL = `
+select @lock_notices(array[$1::text], true)::text, statement_timestamp(),
+       current_setting('transaction_isolation') in ('repeatable read', 'serializable')`
+
+	staleSnapshotSQL = `do $$ begin raise serialization_failure using message = 'the notice was stored by a concurrent transaction'; end $$`
+
+	noticeStripes = 1024
+)
+
+// lockName tells a key from a group of the same name.
+func (c *Client) lockName(r Retraction) string {
+	return "notifyq notice\n" + c.prefix + "\n" + c.tenant + "\n" + r.Key + "\n" + r.Group
+}
+
+// stripe returns the lock that Retract of release 0.5.0 takes. Many names share it, so this release never takes it exclusively.
+func (c *Client) stripe(name string) string {
+	sum := sha256.Sum256([]byte(c.tenant + "\n" + name))
+	return fmt.Sprintf("notifyq notices\n%s\n%04d", c.prefix, binary.BigEndian.Uint16(sum[:])%noticeStripes)
+}
+
+// sharedLock waits for the open transactions that have retracted the notice.
+func (c *Client) sharedLock(n *Notice) *store.Lock {
+	names := []string{c.lockName(Retraction{Key: n.Key})}
+	stripes := []string{c.stripe(n.Key)}
+	if n.Group != "" {
+		names = append(names, c.lockName(Retraction{Group: n.Group}))
+		stripes = append(stripes, c.stripe(n.Group))
+	}
+	slices.Sort(stripes)
+	return &store.Lock{SQL: c.qualify(sharedLockSQL), Args: []any{names, stripes}}
+}
+
+// lockExclusively waits for the open transactions that have sent or retracted the notices. oldSnapshot means that q may not see
+// what they have stored.
+func (c *Client) lockExclusively(ctx context.Context, q store.Querier, r Retraction) (now time.Time, oldSnapshot bool, err error) {
+	err = c.query(ctx, q, exclusiveLockSQL, []any{c.lockName(r)}, []any{nil, &now, &oldSnapshot}, nil)
+	return now, oldSnapshot, err
+}
+
+// checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.
+// Only another connection can see them.
+func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL, name string) error {
+	seen, err := c.ids(ctx, q, noticesSQL, c.tenant, name)
+	if err != nil {
+		return err
+	}
+	visible := make(map[uuid.UUID]bool, len(seen))
+	for _, id := range seen {
+		visible[id] = true
+	}
+	committed, err := c.committedIDs(ctx, noticesSQL, c.tenant, name)
+	for _, id := range committed {
+		if err == nil && !visible[id] {
+			_, err = q.Exec(ctx, staleSnapshotSQL)
+		}
+	}
+	return err
+}
+
+// committedIDs is ids on another connection. It opens one if the pool has none to spare, because callers' transactions may hold
+// them all.
+func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (ids uuid.UUIDs, err error) {
+	brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	if conn, err := c.pool.Acquire(brief); err == nil {
+		defer conn.Release()
+		err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
+			ids, err = c.ids(ctx, tx, sql, args...)
+			return err
+		})
+		return ids, err
+	}
+	own, err := dbpool.GuardedPool(ctx, c.pool, 1, c.core.Log)
+	if err != nil {
+		return nil, err
+	}
+	defer dbpool.ClosePool(own, time.Second)
+	ctx, cancel = context.WithTimeout(ctx, markTimeout) // a pooler may have none either
+	defer cancel()
+	return c.ids(ctx, own, sql, args...)
+}
