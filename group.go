@@ -3,6 +3,7 @@ package notifyq
 import (
 	"cmp"
 	"context"
+	"math"
 	"strings"
 	"time"
 
@@ -51,6 +52,8 @@ type GroupCancellation struct {
 	InFlight  int // processing jobs, which may still be sent but get no further attempt
 	// More reports that the counts cover only a first batch of up to 1,000 jobs. Workers cancel the rest in the background.
 	More bool
+	// InboxItems counts the scheduled and paused inbox items that the call removed.
+	InboxItems int
 
 	Tenants int    // tenants that have jobs in the group; set only with [Group.InAllTenants]
 	Warning string // as in [GroupPause]
@@ -77,6 +80,7 @@ func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupP
 
 // Pause stops the group's jobs, including jobs that are scheduled later, until the group is resumed or cancelled. No
 // provider call starts more than two seconds after the commit. Paused jobs use no attempts or retry time, but can expire.
+// Inbox items that become due during the pause stay hidden until it ends.
 func (g Group) Pause(ctx context.Context, op Operation) error {
 	_, err := g.change(ctx, ownTx, store.PauseGroup, op)
 	return err
@@ -115,7 +119,7 @@ func (g Group) ResumeSQLTx(ctx context.Context, tx SQLTx, op Operation) error {
 
 // Cancel cancels the group's unfinished jobs with [ReasonGroupCancelled], and ends a pause. No provider call starts more
 // than two seconds after the commit. A call in progress is not interrupted, but its job gets no further attempt. Jobs
-// that are scheduled after Cancel returns are sent as usual. It also removes the group's inbox items that are not due yet.
+// that are scheduled after Cancel returns are sent as usual. It also removes the group's scheduled and paused inbox items.
 func (g Group) Cancel(ctx context.Context, op Operation) (GroupCancellation, error) {
 	return g.cancel(ctx, ownTx, op)
 }
@@ -175,7 +179,8 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 				return err
 			})
 			return groupChange{GroupCancellation{
-				Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, Tenants: match.Tenants, Warning: match.Warning(change),
+				Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, InboxItems: done.Items,
+				Tenants: match.Tenants, Warning: match.Warning(change),
 			}, change == store.PauseGroup || match.StaysPaused(), match.Suspect()}, err
 		},
 		done: func(done groupChange) {
@@ -201,6 +206,8 @@ type GroupProgress struct {
 	Total, Pending, Processing, Sent, Failed, DeadLettered, Cancelled int
 	// Digested counts the items that are part of a digest. Cancelled includes them.
 	Digested int
+	// InboxItems counts the inbox items that wait for their time or for the end of a pause. Total excludes them.
+	InboxItems int
 
 	PausedAt   time.Time // zero unless the group is paused
 	Cancelling bool      // workers are still marking the jobs of a large group as cancelled
@@ -214,8 +221,8 @@ type GroupProgress struct {
 	Warning            string // as in [GroupPause]; also set with ErrNotFound
 }
 
-// Progress returns the group's progress, or [ErrNotFound] if the group has no jobs and is not paused. It reads every job
-// of the group from the primary, which takes a second or more for a million jobs.
+// Progress returns the group's progress, or [ErrNotFound] if the group has no jobs or waiting inbox items, and is not paused.
+// It reads every job of the group from the primary, which takes a second or more for a million jobs.
 func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err := g.check(); err != nil {
 		return GroupProgress{}, err
@@ -228,14 +235,19 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
-	if row.Total() == 0 && match.PausedAt.IsZero() {
+	items, err := g.c.store.CountWaitingItems(ctx, g.c.pool, store.ItemFilter{GroupKey: g.target.GroupKey}, math.MaxInt32)
+	if err != nil {
+		return GroupProgress{}, databaseError("group progress", err)
+	}
+	if row.Total()+items == 0 && match.PausedAt.IsZero() {
 		return GroupProgress{Warning: match.Warning("")}, ErrNotFound
 	}
 	n := row.ByStatus
 	p := GroupProgress{
 		Total: row.Total(), Pending: n[store.StatusPending], Processing: n[store.StatusProcessing], Sent: n[store.StatusSent],
 		Failed: n[store.StatusFailed], DeadLettered: n[store.StatusDeadLettered], Cancelled: n[store.StatusCancelled],
-		Digested: row.Digested, PausedAt: utc(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)), Cancelling: row.Cancelling,
+		Digested: row.Digested, InboxItems: items,
+		PausedAt: utc(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)), Cancelling: row.Cancelling,
 		PausedInAllTenants: !match.PausedInAllTenantsAt.IsZero(), Tenants: match.Tenants, Warning: match.Warning(""),
 	}
 	if row.Left > 0 && p.PausedAt.IsZero() && !p.Cancelling {

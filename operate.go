@@ -6,7 +6,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -15,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
 // Cancel cancels a pending job and its [Fallback]. Neither gets another attempt, even after a redrive. If the job is
@@ -41,7 +44,7 @@ func (c *Client) cancel(ctx context.Context, tx callerTx, id uuid.UUID, op Opera
 	return perform(ctx, c, tx, action[Job]{
 		name: "cancel", op: op,
 		run:  func(q store.Querier) (Job, error) { return c.cancelJob(ctx, q, id, op) },
-		done: c.logJob("job.cancelled", op), refused: c.logRefusal("job.cancelled_refused", op),
+		done: c.reportJob(ctx, "cancel", "job.cancelled", op), refused: c.logRefusal("job.cancelled_refused", op),
 	})
 }
 
@@ -194,6 +197,8 @@ type Cancelled struct {
 	Until time.Time
 	// Next is not empty if more jobs may match. Pass it as Filter.Cursor, with the same filters, to continue.
 	Next string
+	// InboxItems counts the scheduled and paused inbox items that this call removed or, in a dry run, counted.
+	InboxItems int
 }
 
 // cancelBatch is the maximum number of jobs cancelled per transaction.
@@ -201,6 +206,9 @@ const cancelBatch = 1000
 
 // CancelMany cancels the pending jobs that match a filter, newest first. It skips jobs that a worker has claimed. A call
 // stops after about two seconds, so repeat it until Cancelled.Next is empty.
+//
+// A filter that names only a group, its tenant and Until also removes the group's scheduled and paused inbox items, after
+// the last job. Other filters leave them, and report a warning; see [Client.WithWarnings].
 //
 // Each batch of up to 1,000 jobs has its own transaction and audit log entry. After an error, the result counts the
 // batches that were committed, and the call is safe to repeat.
@@ -220,13 +228,18 @@ func (c *Client) CancelMany(ctx context.Context, p CancelParams) (done Cancelled
 		resolved.Created.Until = done.Until
 	}
 	page := store.Page{Last: before, More: true}
-	for began := time.Now(); err == nil && page.More && time.Since(began) < countingFor; {
+	began := time.Now()
+	for err == nil && page.More && time.Since(began) < countingFor {
 		if page, err = c.store.List(ctx, c.pool, resolved, page.Last, p.Filter.Limit, listScan); err == nil {
 			err = c.cancelJobs(ctx, &p, filter.Tenant, page.Jobs, &done)
 		}
 		if limited {
 			break
 		}
+	}
+	if err == nil && !page.More && p.Filter.isWholeGroup() {
+		page.Last = store.FirstIDAt(time.UnixMilli(1)) // a further call has no job left to read
+		page.More, err = c.cancelItems(ctx, &p, store.GroupKey{Tenant: *filter.Tenant, Name: filter.Group}, began, &done)
 	}
 	if err == nil && page.More {
 		done.Next = p.Filter.listCursor(filter).encode(page.Last)
@@ -235,13 +248,66 @@ func (c *Client) CancelMany(ctx context.Context, p CancelParams) (done Cancelled
 		c.log.Info("jobs.cancelled", "cancelled", done.Count, "actor", p.Operation.Actor)
 	}
 	if err == nil && p.Filter.Cursor == "" {
-		t := c.filterTarget(&p.Filter, done.Count)
-		if done.Count == 0 {
+		t := c.filterTarget(&p.Filter, done.Count+done.InboxItems)
+		if done.Count+done.InboxItems == 0 {
 			t.Unmatched = resolved
 		}
 		c.warn(ctx, "cancel", t)
 	}
+	if err == nil {
+		c.warnOfItems(ctx, &p, filter.Tenant, limited, &done)
+	}
 	return done, databaseError("cancel", err)
+}
+
+// isWholeGroup reports whether p selects every pending job of a group. Until is allowed, because it follows from a dry run.
+func (p *ListParams) isWholeGroup() bool {
+	return p.Group != "" && *p == ListParams{
+		Group: p.Group, Tenant: p.Tenant, NoTenant: p.NoTenant, Until: p.Until, Status: p.Status, Limit: p.Limit, Cursor: p.Cursor,
+	}
+}
+
+// cancelItems removes or counts a group's waiting inbox items, and reports whether its time ran out first.
+func (c *Client) cancelItems(ctx context.Context, p *CancelParams, g store.GroupKey, began time.Time, done *Cancelled) (more bool, err error) {
+	if p.DryRun {
+		done.InboxItems, err = c.store.CountWaitingItems(ctx, c.pool, store.ItemFilter{GroupKey: g, StoredBefore: done.Until}, math.MaxInt32)
+		return false, err
+	}
+	for {
+		var removed int
+		err = c.inPieces(ctx, cancelBatch, func(q store.Querier, limit int) (err error) {
+			removed, err = c.store.CancelItems(ctx, q, g, done.Until, limit, store.By(p.Operation))
+			more = removed == limit
+			return err
+		})
+		if err != nil {
+			return false, err
+		}
+		if done.InboxItems += removed; !more || time.Since(began) >= countingFor {
+			return more, nil
+		}
+	}
+}
+
+// warnOfItems says that a cancellation by filter leaves inbox items that its caller may have meant to stop.
+func (c *Client) warnOfItems(ctx context.Context, p *CancelParams, tenant *string, limited bool, done *Cancelled) {
+	f := &p.Filter
+	t := diagnose.Target{
+		Items: store.ItemFilter{GroupKey: store.GroupKey{Tenant: *cmp.Or(tenant, new(store.AllTenants)), Name: f.Group}, Category: f.Category, User: f.User},
+		ItemsWarning: "Scheduled inbox items remain, and will still appear. " +
+			"To remove them, cancel their whole group without other filters, or retract their notices.",
+	}
+	switch {
+	case f.isWholeGroup() && done.Next == "":
+		if p.DryRun { // only the items after Until would remain
+			t.ItemsExpected = done.InboxItems
+		}
+	case f.Cursor != "", f.isWholeGroup() && !limited: // the first call has warned, or the last one removes them
+		return
+	case f.NoCategory, f.Group == "" && f.Recipient+f.Error+f.ErrorContains+f.ProviderID+string(f.DeliveryState) != "":
+		return // it selects no notices, or selects jobs by their delivery
+	}
+	c.warn(ctx, "cancel", t)
 }
 
 func (c *Client) filterTarget(f *ListParams, matched int) diagnose.Target {
@@ -324,7 +390,7 @@ func (c *Client) SendNow(ctx context.Context, id uuid.UUID, op Operation) (job J
 			}
 			return job, err
 		},
-		done: c.logJob("job.made_due", op), wakes: c.wakers,
+		done: c.reportJob(ctx, "send now", "job.made_due", op), wakes: c.wakers,
 	})
 }
 
@@ -378,6 +444,19 @@ func (c *Client) restagger(ctx context.Context, channel Channel) {
 // logJob returns the function that logs an action on one job.
 func (c *Client) logJob(event string, op Operation) func(Job) {
 	return func(job Job) { c.log.Info(event, "jobId", job.ID, "actor", op.Actor) }
+}
+
+// reportJob is like logJob, but also warns if the job's notice has an inbox item that still waits.
+func (c *Client) reportJob(ctx context.Context, action, event string, op Operation) func(Job) {
+	return func(job Job) {
+		c.logJob(event, op)(job)
+		if end := strings.LastIndex(job.IdempotencyKey, api.NoticeInfix); end > 0 && job.User != "" {
+			c.warn(ctx, action, diagnose.Target{
+				Items:        store.ItemFilter{GroupKey: store.GroupKey{Tenant: job.Tenant}, User: job.User, Key: job.IdempotencyKey[:end]},
+				ItemsWarning: "The notice's scheduled inbox item is unchanged, and will still appear at its own time. Retract the notice to remove it.",
+			})
+		}
+	}
 }
 
 // logRefusal is like logJob for an action that the job's status did not allow.

@@ -269,6 +269,9 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			c.log.Info("tenant.limits_changed", "tenant", tenant, "paused", stored.Paused, "actor", op.Actor)
 			t := c.limitsTarget(tenant, stored.Quotas)
 			t.Defaults = tenant == store.DefaultLimits && !reflect.ValueOf(stored.TenantLimits).IsZero()
+			if stored.Paused {
+				t.Items.Tenant, t.ItemsWarning = tenant, "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
+			}
 			c.warn(ctx, "change limits", t)
 		},
 	})

@@ -18,7 +18,8 @@ import (
 var actionLabels = map[string]struct{ text, counts string }{
 	"cancel": {text: "Job cancelled"}, "redrive": {text: "Job redriven"}, "send_now": {text: "Job made due"},
 	"cancel_many": {"Jobs cancelled in bulk", "job"}, "redrive_many": {"Jobs redriven in bulk", "job"},
-	"reveal": {text: "Personal data revealed"}, "erase": {"Recipient erased", "job"},
+	"cancel_items": {"Scheduled inbox items cancelled", "item"},
+	"reveal":       {text: "Personal data revealed"}, "erase": {"Recipient erased", "job"},
 	"reveal_user": {text: "User revealed"}, "export_user": {text: "User exported"},
 	"pause": {text: "Channel paused"}, "resume": {text: "Channel resumed"},
 	"set_budget": {"Daily budget set", "job"}, "delete_budget": {text: "Daily budget deleted"},

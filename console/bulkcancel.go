@@ -21,7 +21,14 @@ func (p cancelPage) Matched() string {
 	if p.Result.Next != "" {
 		return "at least " + count(p.Result.Count, "job")
 	}
-	return count(p.Result.Count, "job")
+	return p.affected()
+}
+
+func (p cancelPage) affected() string {
+	if p.Result.InboxItems == 0 {
+		return count(p.Result.Count, "job")
+	}
+	return count(p.Result.Count, "job") + " and " + count(p.Result.InboxItems, "scheduled inbox item")
 }
 
 // Counted returns the time of the count. Jobs created after it are not cancelled.
@@ -62,6 +69,6 @@ func (s *site) cancelMany(req *request) error {
 		return err
 	}
 	s.shared.invalidate()
-	req.render(http.StatusOK, "cancel", count(page.Result.Count, "job")+" cancelled", page)
+	req.render(http.StatusOK, "cancel", page.affected()+" cancelled", page)
 	return nil
 }

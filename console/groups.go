@@ -136,7 +136,7 @@ func (s *site) resumeGroup(req *request) error {
 func (s *site) cancelGroup(req *request) error {
 	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
 		done, err := g.Cancel(ctx, op)
-		if done.Cancelled+done.InFlight == 0 && !done.More {
+		if done.Cancelled+done.InFlight+done.InboxItems == 0 && !done.More {
 			return "group-finished", err
 		}
 		return "group-cancelled", err

@@ -98,7 +98,7 @@ func groupProgressEndpoint() endpoint {
 			return reply{body: api.GroupProgress{
 				Total: p.Total, Pending: p.Pending, Processing: p.Processing, Sent: p.Sent, Failed: p.Failed, DeadLettered: p.DeadLettered,
 				Cancelled: p.Cancelled, Digested: p.Digested, Cancelling: p.Cancelling, PausedAt: api.At(p.PausedAt), EstimatedEnd: api.At(p.EstimatedEnd),
-				PausedInAllTenants: p.PausedInAllTenants, Tenants: p.Tenants, Warning: p.Warning,
+				PausedInAllTenants: p.PausedInAllTenants, Tenants: p.Tenants, InboxItems: p.InboxItems, Warning: p.Warning,
 			}}, withWarning(err, p.Warning)
 		},
 	}
@@ -125,7 +125,10 @@ func cancelGroupEndpoint() endpoint {
 	return groupActionEndpoint("cancel", "Cancel a group", "Cancels the group's unfinished jobs and ends a pause. Sending stops within two seconds.",
 		func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (api.GroupCancelled, error) {
 			done, err := g.Cancel(ctx, op)
-			return api.GroupCancelled{Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, Tenants: done.Tenants, Warning: done.Warning}, err
+			return api.GroupCancelled{
+				Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, InboxItems: done.InboxItems,
+				Tenants: done.Tenants, Warning: done.Warning,
+			}, err
 		})
 }
 

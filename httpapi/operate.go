@@ -258,7 +258,7 @@ func (a *apiHandler) bulkCancelEndpoint() endpoint {
 			OperationID: "cancel-notifications", Method: http.MethodPost, Path: "/notifications/cancel", Summary: "Cancel jobs by filter",
 			Description: "Cancels the pending jobs that match all filters. Count them first with dryRun, then repeat the request with the " +
 				"returned until, which spares jobs created after the count. A request stops after about two seconds; continue " +
-				"until nextCursor is null.",
+				"until nextCursor is null. A filter for a whole group also removes its scheduled inbox items.",
 			Tags: []string{tagNotifications},
 		},
 		scope:     ScopeOperate,
@@ -274,7 +274,9 @@ func (a *apiHandler) bulkCancelEndpoint() endpoint {
 			}
 			params.Operation.Actor = c.actor
 			done, err := c.client.CancelMany(ctx, params)
-			return reply{body: api.BulkCancelled{Count: done.Count, Until: api.At(done.Until), NextCursor: api.Text(done.Next)}}, err
+			return reply{body: api.BulkCancelled{
+				Count: done.Count, InboxItems: done.InboxItems, Until: api.At(done.Until), NextCursor: api.Text(done.Next),
+			}}, err
 		},
 	}
 }

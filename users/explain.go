@@ -202,8 +202,9 @@ const (
 	// $6 is wire.NoticeInfix. Both kinds of ID start with their time, so a full page of notices bounds the search for other jobs.
 	historySQL = `
 with notices as materialized (
-    select n.id, n.key, n.category, n.created_at, n.retracted_at, n.channels, ` + itemStateSQL + ` as item,
-           least(n.read_at, n.retracted_at) as obsolete, n.key || $6::text || n.id as prefix` + recentNoticesSQL + `
+    select n.id, n.key, n.category, n.created_at, n.retracted_at, n.channels,
+           case when n.scheduled_content is not null and ` + store.ItemPausedSQL + ` then 'group_paused' else ` + itemStateSQL + ` end as item,
+           least(n.read_at, n.retracted_at) as obsolete, n.key || $6::text || coalesce(n.first_id, n.id) as prefix` + recentNoticesSQL + `
 )
 select n.id, n.key, n.category, n.created_at, n.retracted_at, coalesce(n.channels::text, '{}'), n.item, n.obsolete,
        array(select unnest(array_remove(array[j.id, j.fallback_id], null))::text
@@ -260,13 +261,14 @@ var itemOutcomes = map[string]struct {
 	status notifyq.Status
 	text   string
 }{
-	"scheduled": {notifyq.StatusPending, "The item appears in the inbox when it is due."},
-	"unseen":    {notifyq.StatusSent, "The item is in the inbox. The user has not seen it."},
-	"seen":      {notifyq.StatusSent, "The user has seen the item, but has not read it."},
-	"read":      {notifyq.StatusSent, "The user has read the item."},
-	"archived":  {notifyq.StatusSent, "The user has archived the item."},
-	"retracted": {notifyq.StatusCancelled, "The item was removed because the notice was retracted."},
-	"cancelled": {notifyq.StatusCancelled, "The item was removed before it was due, because its group was cancelled or replaced."},
+	"scheduled":    {notifyq.StatusPending, "The item appears in the inbox when it is due."},
+	"group_paused": {notifyq.StatusPending, "The item stays hidden until its group is resumed."},
+	"unseen":       {notifyq.StatusSent, "The item is in the inbox. The user has not seen it."},
+	"seen":         {notifyq.StatusSent, "The user has seen the item, but has not read it."},
+	"read":         {notifyq.StatusSent, "The user has read the item."},
+	"archived":     {notifyq.StatusSent, "The user has archived the item."},
+	"retracted":    {notifyq.StatusCancelled, "The item was removed because the notice was retracted."},
+	"cancelled":    {notifyq.StatusCancelled, "The item was removed before it appeared, because its group was cancelled or replaced."},
 }
 
 func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, error) {

@@ -43,6 +43,7 @@ type fanOut struct {
 	replaces  bool         // it is the first call of a notice with Replace
 	outdated  bool         // a newer notice has replaced it
 	retracted bool         // stays right until the transaction ends
+	paused    bool         // its group is paused
 	raced     bool         // see errRaced
 	inboxCap  int64
 	payloads  payloads
@@ -194,7 +195,10 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
                exists (select from @user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from @user_categories c where c.name = $4::text), '') as definition,
                exists (select from @category_policies p where p.category = $4 and ` + isEssentialSQL + `) as essential,
-               ` + inboxCapSQL + ` as inbox_cap offset 0) h
+               ` + inboxCapSQL + ` as inbox_cap,
+               $7::text <> '' and exists (select from @groups g
+                                           where g.tenant = any(array[$1, chr(10)]) and g.name = $7 and g.paused_at is not null) as paused
+        offset 0) h
   left join lateral (
       select u.* from unnest($2::text[]) x (id)
        cross join lateral (select * from @users u where not h.purging and u.tenant = $1 and u.id = x.id and not u.erasing for key share) u
@@ -223,11 +227,11 @@ func (f *fanOut) load(ctx context.Context) error {
 	var contacts, preferences []string
 	var secret, earlier, hash []byte
 	targets := []any{
-		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.inboxCap,
+		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.inboxCap, &f.paused,
 		&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &earlier, &hash, &contacts, &preferences, &row.moved,
 	}
 	ids, marks := slices.Compact(slices.Sorted(slices.Values(f.n.To))), f.n.marks()
-	err := f.c.query(ctx, f.q, audienceSQL, []any{f.c.tenant, ids, f.n.Key, f.n.Category, marks[0][0], marks[1]}, targets, func() error {
+	err := f.c.query(ctx, f.q, audienceSQL, []any{f.c.tenant, ids, f.n.Key, f.n.Category, marks[0][0], marks[1], f.n.Group}, targets, func() error {
 		if row.ID == "" {
 			return nil
 		}
@@ -336,9 +340,11 @@ func noticeID(now time.Time) uuid.UUID {
 const (
 	// A conflict waits for the other transaction, so of concurrent repeats only one stores jobs.
 	recordNoticesSQL = `
-insert into @user_notices (tenant, category, fingerprint, key, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash, channels)
+insert into @user_notices (tenant, category, fingerprint, key, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash, channels,
+                           stored_at)
 select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
-       nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex'), x.channels::jsonb
+       nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex'), x.channels::jsonb,
+       case when x.scheduled <> '' then statement_timestamp() end
   from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[])
        x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels)
 on conflict (tenant, ref, key) do nothing
@@ -356,7 +362,7 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 	lost = make(map[string]*addressee, len(f.fresh))
 	for _, a := range f.fresh {
 		shown, scheduled := string(a.item), ""
-		if a.createdAt.After(f.now) {
+		if a.createdAt.After(f.now) || f.paused {
 			shown, scheduled = "", shown
 		}
 		channels, _ := json.Marshal(a.channels) // strings cannot fail

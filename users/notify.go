@@ -54,7 +54,7 @@ type Notice struct {
 
 	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at SendAt, and stays after ExpiresAt. A
 	// sensitive notice creates no inbox item, and joins no digest. Replace applies only to the first call with Key, and also
-	// removes the group's inbox items that are not due yet.
+	// removes the group's scheduled and paused inbox items.
 	SendAt, ExpiresAt  time.Time
 	Priority           notifyq.Priority
 	Group              string

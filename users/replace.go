@@ -69,7 +69,7 @@ func (f *fanOut) group() store.GroupKey { return store.GroupKey{Tenant: f.c.tena
 
 // replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored.
 func (f *fanOut) replaceGroup(ctx context.Context) error {
-	if err := f.c.core.Store.DropScheduledItems(ctx, f.q, f.group(), f.n.Key); err != nil {
+	if _, err := f.c.core.Store.DropScheduledItems(ctx, f.q, f.group(), f.n.Key); err != nil {
 		return err
 	}
 	keep := append(append([]uuid.UUID{}, f.jobIDs...), f.fallbackIDs...)

@@ -6,32 +6,37 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 // A scheduled item has the ID and created_at of its due time, and waits in scheduled_content. Whoever first reads the inbox after
-// that time moves it to content, so it needs no worker.
+// that time moves it to content, so it needs no worker. An item that a pause has held gets the ID and created_at of the pause's end.
 
 // clockSkew is how far SendAt may be ahead for an item to appear at once, because the caller may have meant now.
 const clockSkew = time.Second
 
 const (
-	isDueSQL    = `n.scheduled_content is not null and n.created_at <= statement_timestamp()`
+	isDueSQL    = `n.scheduled_content is not null and n.created_at <= statement_timestamp() and not ` + store.ItemPausedSQL
 	dueItemsSQL = `
-select n.tenant, n.ref, n.key, n.category from unnest($1::text[]::uuid[]) x (ref)
- cross join lateral (select n.tenant, n.ref, n.key, n.category from @user_notices n where n.ref = x.ref and ` + isDueSQL + `
+select n.* from unnest($1::text[]::uuid[]) x (ref)
+ cross join lateral (select n.tenant, n.ref, n.key, n.category, ` + store.ItemResumedSQL + `
+                       from @user_notices n where n.ref = x.ref and ` + isDueSQL + `
                       order by n.created_at offset 0) n`
 
 	// A locked item is being shown, retracted or deleted.
 	showItemsSQL = `
 with due as materialized (
-    select n.*, x.allowed = 'true' as allowed from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (tenant, ref, key, allowed)
+    select n.*, x.allowed = 'true' as allowed, nullif(x.id, '')::uuid as new_id, nullif(x.resumed_at, '')::timestamptz as resumed_at
+      from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[]) x (tenant, ref, key, allowed, id, resumed_at)
      cross join lateral (select n.tenant, n.ref, n.key, n.scheduled_content from @user_notices n
                           where n.tenant = x.tenant and n.ref = x.ref::uuid and n.key = x.key for update skip locked) n
 )
 update @user_notices n set content = case when due.allowed then due.scheduled_content end, scheduled_content = null,
-       channels = case when due.allowed then n.channels else n.channels || '{"INBOX": "preference"}' end
+       channels = case when due.allowed then n.channels else n.channels || '{"INBOX": "preference"}' end,
+       id = greatest(n.id, due.new_id), first_id = coalesce(n.first_id, case when due.new_id > n.id then n.id end),
+       created_at = greatest(n.created_at, due.resumed_at), due_at = greatest(n.due_at, due.resumed_at)
   from due
  where due.scheduled_content is not null and n.tenant = any(array[due.tenant]) and n.ref = due.ref and n.key = due.key`
 )
@@ -39,6 +44,7 @@ update @user_notices n set content = case when due.allowed then due.scheduled_co
 type dueItem struct {
 	ref                   uuid.UUID
 	tenant, key, category string
+	resumedAt             pgtype.Timestamptz
 }
 
 // showDue moves the due items of users in any tenants to their inboxes, and drops those whose channel is off. q is the pool or a
@@ -46,7 +52,8 @@ type dueItem struct {
 func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID) error {
 	var due []dueItem
 	var item dueItem
-	err := c.query(ctx, q, dueItemsSQL, []any{uuid.UUIDs(refs).Strings()}, []any{&item.tenant, &item.ref, &item.key, &item.category}, func() error {
+	targets := []any{&item.tenant, &item.ref, &item.key, &item.category, &item.resumedAt}
+	err := c.query(ctx, q, dueItemsSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
 		due = append(due, item)
 		return nil
 	})
@@ -67,6 +74,7 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 	}
 	var rows columns
 	byCategory := map[string]*fanOut{}
+	resumed := map[uuid.UUID]time.Duration{} // a microsecond for each keeps a user's items in order
 	for _, item := range due {
 		f := byCategory[item.category]
 		if f == nil {
@@ -76,7 +84,12 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 			}
 			byCategory[item.category] = f
 		}
-		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(f.allows(&addressee{ref: item.ref}, Inbox)))
+		var id, at string
+		if item.resumedAt.Valid {
+			id, at = noticeID(item.resumedAt.Time.Add(resumed[item.ref])).String(), item.resumedAt.Time.UTC().Format(time.RFC3339Nano)
+			resumed[item.ref] += time.Microsecond
+		}
+		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(f.allows(&addressee{ref: item.ref}, Inbox)), id, at)
 	}
 	return c.exec(ctx, q, showItemsSQL, rows.args()...)
 }
@@ -91,7 +104,7 @@ func (f *fanOut) planItem(a *addressee, via *Via) (_ skip, err error) {
 		return skipSensitive, nil
 	case expired:
 		return skipExpired, nil
-	case scheduled && f.outdated:
+	case (scheduled || f.paused) && f.outdated:
 		return skipReplaced, nil
 	case (!scheduled || via.OptIn) && !f.allows(a, Inbox):
 		return f.whyOff(a, Inbox), nil

@@ -1,6 +1,9 @@
 package users
 
 import (
+	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -103,4 +106,195 @@ func TestAScheduledItemCanStillBeStopped(t *testing.T) {
 	_, err = s.pruneNotices(s.ctx)
 	require.NoError(t, err)
 	require.Equal(t, []string{"moved"}, titles(s.page(InboxParams{})))
+}
+
+// announce sends a notice of the group "sale" to ann.
+func (s *site) announce(key string, in time.Duration) Result {
+	s.t.Helper()
+	n := headlineFor(key, "ann")
+	if n.Group = "sale"; in > 0 {
+		n.SendAt = time.Now().Add(in)
+	}
+	return s.send(n)
+}
+
+// cancelBy cancels by filter, and returns the result and the warnings.
+func (s *site) cancelBy(filter notifyq.ListParams, dryRun bool) (notifyq.Cancelled, string) {
+	s.t.Helper()
+	ctx, warnings := s.root.WithWarnings(s.ctx)
+	done, err := s.root.CancelMany(ctx, notifyq.CancelParams{Filter: filter, DryRun: dryRun, Operation: byTest})
+	require.NoError(s.t, err)
+	return done, warnings()
+}
+
+const itemsRemain = "inbox items remain"
+
+func TestAFilterForAWholeGroupRemovesItsItems(t *testing.T) {
+	t.Parallel()
+	for name, via := range map[string][]Via{"with jobs": {{Channel: Inbox}, {Channel: email}}, "only items": {{Channel: Inbox}}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, via...)
+			s.announce("already due", time.Hour)
+			s.announce("cancelled", 3*time.Hour)
+			s.remind("other group", 3*time.Hour)
+			s.pass(2 * time.Hour)
+			s.cancelBy(notifyq.ListParams{Group: "sale"}, false) // the default tenant
+
+			whole := notifyq.ListParams{Tenant: "acme", Group: "sale"}
+			counted, warning := s.cancelBy(whole, true)
+			require.Equal(t, 1, counted.InboxItems)
+			require.NotContains(t, warning, itemsRemain)
+			s.announce("after the count", time.Hour)
+			whole.Until = counted.Until
+			done, warning := s.cancelBy(whole, false)
+			require.Equal(t, counted, done)
+			require.Contains(t, warning, itemsRemain)
+			s.pass(2 * time.Hour)
+			require.ElementsMatch(t, []string{"after the count", "other group", "already due"}, titles(s.page(InboxParams{})))
+		})
+	}
+}
+
+func TestAFilterRemovesMoreItemsThanOneBatch(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox})
+	s.fill(1001, time.Now())
+	_, err := s.db.Fixture(s.ctx, s.qualify(`update @user_notices set scheduled_content = content, content = null, group_name = 'sale', created_at = $1`),
+		time.Now().Add(time.Hour)) // without stored_at, as release 0.5.0 stores them
+	require.NoError(t, err)
+	removed := 0
+	for filter := (notifyq.ListParams{Tenant: "acme", Group: "sale"}); ; {
+		done, _ := s.cancelBy(filter, false)
+		if removed, filter.Cursor = removed+done.InboxItems, done.Next; done.Next == "" {
+			break
+		}
+	}
+	require.Equal(t, 1001, removed)
+}
+
+func TestActionsThatLeaveScheduledItemsWarn(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
+	job := s.announce("stays", time.Hour).Jobs[0]
+	for filter, warns := range map[notifyq.ListParams]bool{
+		{Tenant: "acme", Group: "sale", Channel: email}: true, {Tenant: "acme", Group: "sale", Recipient: annsEmail}: true,
+		{Tenant: "acme"}: true, {Category: "news"}: true, {Tenant: "acme", User: "ann"}: true, {}: true,
+		{Tenant: "bolt"}: false, {Category: "other"}: false, {Tenant: "acme", User: "bob"}: false, {Recipient: annsEmail}: false,
+		{Tenant: "acme", Group: "other", Channel: email}: false, {NoTenant: true}: false,
+	} {
+		_, warning := s.cancelBy(filter, true)
+		require.Equal(t, warns, strings.Contains(warning, itemsRemain), "%+v: %s", filter, warning)
+	}
+	for i, action := range []func(context.Context) error{
+		func(ctx context.Context) error { _, err := s.root.SendNow(ctx, job, byTest); return err },
+		func(ctx context.Context) error { _, err := s.root.Cancel(ctx, job, byTest); return err },
+		func(ctx context.Context) error {
+			return s.root.Limits().Set(ctx, "acme", notifyq.TenantLimits{Paused: true}, byTest)
+		},
+	} {
+		ctx, warnings := s.root.WithWarnings(s.ctx)
+		require.NoError(t, action(ctx))
+		require.Contains(t, warnings(), "will still appear", i)
+	}
+	_, warning := s.cancelBy(notifyq.ListParams{Tenant: "acme", Group: "sale", Channel: email}, false)
+	require.Contains(t, warning, itemsRemain)
+	s.pass(2 * time.Hour)
+	require.Equal(t, []string{"stays"}, titles(s.page(InboxParams{})))
+}
+
+func TestPausedItemsAppearOnResuming(t *testing.T) {
+	t.Parallel()
+	for _, everywhere := range []bool{false, true} {
+		t.Run(fmt.Sprint("all tenants: ", everywhere), func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, Via{Channel: Inbox}, Via{Channel: email})
+			group := s.queue.Group("sale")
+			if everywhere {
+				group = s.root.Group("sale").InAllTenants()
+			}
+			s.announce("before the pause", time.Hour)
+			s.announce("second", 4*time.Hour)
+			s.announce("first", 3*time.Hour)
+			s.announce("next week", 7*day)
+			s.pass(2 * time.Hour)
+			require.NoError(t, group.Pause(s.ctx, byTest))
+			s.pass(3 * time.Hour)
+			s.announce("third", 0)
+			s.tell("unrelated")
+			paused := s.page(InboxParams{})
+			require.Equal(t, []string{"unrelated", "before the pause"}, titles(paused))
+			server := s.serve()
+			stream := s.listen(server.Client(), server.URL, s.token("ann"))
+			require.Contains(t, stream.line("data: "), `"unread":2`)
+			require.Equal(t, []string{"group_paused", "group_paused"}, s.outcomes("first"))
+
+			require.NoError(t, group.Resume(s.ctx, byTest))
+			require.Contains(t, stream.line("data: "), `"unread":5,"unseen":5`)
+			_, err := s.Mark(s.ctx, "ann", Read, Selection{UpTo: paused.UpTo})
+			require.NoError(t, err)
+			page := s.page(InboxParams{})
+			require.Equal(t, []string{"third", "second", "first", "unrelated", "before the pause"}, titles(page))
+			require.Equal(t, 3, page.Unread)
+			require.True(t, page.Items[2].CreatedAt.After(page.Items[3].CreatedAt))
+			s.work(0)
+			require.Equal(t, []string{"sent", "unseen"}, s.outcomes("first"), "the item still leads to its job")
+		})
+	}
+}
+
+// outcomes returns the codes of one of ann's notices, by channel.
+func (s *site) outcomes(key string) (codes []string) {
+	s.t.Helper()
+	profile, err := s.Explain(s.ctx, "ann", ExplainParams{Limit: 50})
+	require.NoError(s.t, err)
+	for _, n := range profile.Notices {
+		for _, o := range n.Outcomes {
+			if n.Key == key {
+				codes = append(codes, o.Code)
+			}
+		}
+	}
+	return codes
+}
+
+func TestCancellingAPausedGroupRemovesItsOverdueItems(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"group", "all tenants", "filter", "replace"} {
+		t.Run(how, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, Via{Channel: Inbox})
+			own, all := s.queue.Group("sale"), s.root.Group("sale").InAllTenants()
+			s.announce("before the pause", time.Hour)
+			s.announce("held", 3*time.Hour)
+			s.pass(2 * time.Hour)
+			paused, err := own.SetPaused(s.ctx, true, byTest)
+			require.NoError(t, err)
+			require.Empty(t, paused.Warning, "a group may have only items")
+			s.pass(2 * time.Hour)
+			require.NoError(t, all.Pause(s.ctx, byTest))
+			require.NoError(t, own.Resume(s.ctx, byTest)) // the later pause takes over
+			s.pass(2 * day)
+			_, err = s.core.Store.PruneGroups(s.ctx, s.db.Pool, 10)
+			require.NoError(t, err)
+			progress, err := own.Progress(s.ctx)
+			require.NoError(t, err)
+			require.Equal(t, 1, progress.InboxItems)
+
+			switch how {
+			case "filter":
+				s.cancelBy(notifyq.ListParams{Tenant: "acme", Group: "sale"}, false)
+			case "replace":
+				n := headlineFor("new")
+				n.Group, n.Replace = "sale", true
+				s.send(n)
+			default:
+				done, err := map[string]notifyq.Group{"group": own, "all tenants": all}[how].Cancel(s.ctx, byTest)
+				require.NoError(t, err)
+				require.Equal(t, 1, done.InboxItems)
+			}
+			require.NoError(t, all.Resume(s.ctx, byTest))
+			require.Equal(t, []string{"before the pause"}, titles(s.page(InboxParams{})))
+		})
+	}
 }

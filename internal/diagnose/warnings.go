@@ -52,6 +52,10 @@ type Target struct {
 	User store.UserKey
 	// Unmatched is a filter that matched nothing. Its category is checked.
 	Unmatched store.Filter
+	// ItemsWarning applies if more than ItemsExpected waiting inbox items match Items.
+	Items         store.ItemFilter
+	ItemsExpected int
+	ItemsWarning  string
 }
 
 // Warnings describes the names in t that are probably mistakes. After an error, it returns the warnings found so far.
@@ -83,6 +87,12 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 		var name string
 		if name, err = r.categorySpelling(ctx, t.Unmatched); name != "" {
 			all = append(all, fmt.Sprintf("Category names are case-sensitive. Did you mean %q?", name))
+		}
+	}
+	if err == nil && t.ItemsWarning != "" {
+		var items int
+		if items, err = r.Store.CountWaitingItems(ctx, r.Pool, t.Items, t.ItemsExpected+1); items > t.ItemsExpected {
+			all = append(all, t.ItemsWarning)
 		}
 	}
 	if err != nil || t.Policy.Category == "" {

@@ -169,7 +169,7 @@ func (s *Store) ListGroups(ctx context.Context, pool *pgxpool.Pool, tenant, pref
 }
 
 var endPauseInAllTenantsSQL = register(`
-update @groups set paused_at = null, changed_at = statement_timestamp()
+update @groups set paused_at = null, changed_at = statement_timestamp(), held_from = paused_at, held_until = statement_timestamp()
  where tenant = chr(10) and name = $1 and paused_at is not null returning name`)
 
 // A tenant that has its own pause is swept when that ends.
@@ -185,9 +185,9 @@ on conflict (tenant, name) do update set changed_at = excluded.changed_at`)
 // This is cancelGroupSQL for several tenants.
 var cancelTenantsSQL = register(`
 update @groups g
-   set paused_at = null, sweep_after = '{start}',
+   set `+endPauseSQL+`, sweep_after = '{start}',
        cancel_through = (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = g.tenant
-                          order by n.group_name desc, n.id desc limit 1)
+                          order by n.group_name desc, n.id desc limit 1)`+fromNowSQL+`
  where g.tenant = any($1::text[]) and g.name = $2`, "{start}", uuid.Nil.String())
 
 var allTenantsOperationSQL = register(`
@@ -227,13 +227,16 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 		}
 	}
 	_, err = tx.Exec(ctx, s.sql(allTenantsOperationSQL), string(action)+"_in_all_tenants", name, by.Actor, by.Reason, len(tenants))
+	var items int
 	if err == nil && action == CancelGroup {
-		err = s.DropScheduledItems(ctx, tx, GroupKey{Tenant: AllTenants, Name: name}, "")
+		items, err = s.DropScheduledItems(ctx, tx, GroupKey{Tenant: AllTenants, Name: name}, "")
 	}
 	if err != nil || steps == nil {
 		return done, err
 	}
-	return s.sweepTenants(ctx, tx, name, tenants)
+	done, err = s.sweepTenants(ctx, tx, name, tenants)
+	done.Items = items
+	return done, err
 }
 
 // sweepTenants divides one batch among the first tenants. Workers sweep the rest.
@@ -246,7 +249,10 @@ func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, tenan
 		if err := part.scan(tx.QueryRow(ctx, s.sql(sweepGroupSQL), tenant, name, sweepBatch/len(first))); err != nil {
 			return done, err
 		}
-		done = Swept{done.Cancelled + part.Cancelled, done.InFlight + part.InFlight, done.Resumed + part.Resumed, done.More || part.More}
+		done = Swept{
+			Cancelled: done.Cancelled + part.Cancelled, InFlight: done.InFlight + part.InFlight, Resumed: done.Resumed + part.Resumed,
+			More: done.More || part.More,
+		}
 	}
 	return done, nil
 }

@@ -52,20 +52,28 @@ insert into @groups as g (tenant, name, paused_at) values ($1, $2, statement_tim
 on conflict (tenant, name) do update set paused_at = excluded.paused_at where g.paused_at is null`)
 
 var resumeGroupSQL = register(`
-update @groups set paused_at = null, resumed_at = statement_timestamp(), sweep_after = '{start}'
+update @groups
+   set paused_at = null, resumed_at = statement_timestamp(), sweep_after = '{start}', held_from = paused_at, held_until = statement_timestamp()
  where tenant = $1 and name = $2 and paused_at is not null`,
 	"{start}", uuid.Nil.String())
 
 var lockGroupSQL = register(`
 insert into @groups (tenant, name) values ($1, $2) on conflict (tenant, name) do update set changed_at = excluded.changed_at`)
 
+// endPauseSQL ends the pause of the group g, if it has one. Citus allows the function only in the FROM clause.
+const (
+	endPauseSQL = `paused_at = null, held_from = coalesce(g.paused_at, g.held_from),
+       held_until = case when g.paused_at is null then g.held_until else t.now end`
+	fromNowSQL = ` from (select statement_timestamp() as now offset 0) t`
+)
+
 // Runs after lockGroupSQL, so that it sees the job of a replacement that it waited for.
 var cancelGroupSQL = register(`
-update @groups
-   set paused_at = null, sweep_after = '{start}',
+update @groups g
+   set `+endPauseSQL+`, sweep_after = '{start}',
        cancel_through = (select n.id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
-                          order by n.group_name desc, n.id desc limit 1)
- where tenant = $1 and name = $2`, "{start}", uuid.Nil.String())
+                          order by n.group_name desc, n.id desc limit 1)`+fromNowSQL+`
+ where g.tenant = $1 and g.name = $2`, "{start}", uuid.Nil.String())
 
 var groupOperationSQL = register(`
 insert into @operations (id, what, tenant, group_name, actor, reason) overriding system value
@@ -77,6 +85,7 @@ var sweepGroupSQL = register(`select * from @sweep_group($1, $2, $3)`)
 type Swept struct {
 	Cancelled, InFlight, Resumed int
 	More                         bool
+	Items                        int // inbox items that a cancellation removed
 }
 
 func (w *Swept) scan(row pgx.Row) error {
@@ -96,7 +105,7 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action G
 	}
 	_, err = q.Exec(ctx, s.sql(groupOperationSQL), string(action), g.Tenant, g.Name, by.Actor, by.Reason)
 	if err == nil && action == CancelGroup {
-		err = s.DropScheduledItems(ctx, q, g, "")
+		done.Items, err = s.DropScheduledItems(ctx, q, g, "")
 	}
 	if err == nil && action != PauseGroup {
 		err = done.scan(q.QueryRow(ctx, s.sql(sweepGroupSQL), g.Tenant, g.Name, sweepBatch))
@@ -131,11 +140,16 @@ func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupK
 	return groups, purges, err
 }
 
-// An idle row stays for a day, so that a replacement with an older snapshot still conflicts with it.
+// An idle row stays for a day, so that a replacement with an older snapshot still conflicts with it. It also stays
+// while inbox items may need its last pause.
 var pruneGroupsSQL = register(`
 with idle as materialized (
     select g.tenant, g.name from @groups g
      where g.sweep_after is null and g.paused_at is null and g.changed_at < statement_timestamp() - interval '24 hours'
+       and (g.held_until is null or (
+               select true from @user_notices n
+                where n.group_name = any(array[g.name]) and g.tenant in (chr(10), n.tenant) and n.scheduled_content is not null
+                order by n.group_name limit 1) is null)
      order by g.changed_at
      limit $1
        for update skip locked

@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"math"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -9,30 +11,117 @@ import (
 
 // The queue's operations on the notices of package users.
 
+// A pause writes no inbox item, so that it is equally fast for any size of group. These expressions compare the scheduled item n
+// with the pauses of its group, in its tenant and in all tenants.
+const (
+	itemPausesSQL = ` from @groups g where g.tenant = any(array[n.tenant, chr(10)]) and g.name = n.group_name`
+	// itemDueSQL is the item's own time, or else the end of the pause in which that fell.
+	itemDueSQL = `coalesce((select max(g.held_until)` + itemPausesSQL + ` and g.held_from <= n.created_at and g.held_until > n.created_at), n.created_at)`
+
+	// ItemPausedSQL is true if a current pause began before the item was due.
+	ItemPausedSQL = `exists (select` + itemPausesSQL + ` and g.paused_at <= ` + itemDueSQL + ` offset 0)`
+	// ItemResumedSQL is when the last pause that held the item ended, or null.
+	ItemResumedSQL = `(select max(g.held_until)` + itemPausesSQL + ` and g.held_until > n.created_at and g.held_from <= ` + itemDueSQL + `)`
+
+	// itemWaitsSQL is true if the user cannot have seen the item. A cancellation ends the pause before it removes the items.
+	itemWaitsSQL = `n.scheduled_content is not null
+       and (n.created_at > statement_timestamp() or ` + ItemPausedSQL + ` or ` + ItemResumedSQL + ` >= transaction_timestamp())`
+
+	// $3 is the time before which the item was stored, and $4 is the first job ID of that time. Release 0.5.0 did not record
+	// when it stored an item, so the group's newest job stands in.
+	storedBeforeSQL = `($3::timestamptz is null or n.stored_at < $3 or n.stored_at is null and (
+           select j.id from @notifications j where j.group_name = any(array[$2::text]) and j.tenant = $1 and j.id >= $4::uuid
+            order by j.group_name, j.id limit 1) is null)`
+
+	ofItemGroupSQL  = `n.group_name = any(array(select $2::text))`
+	ofItemTenantSQL = `n.tenant = $1`
+)
+
+// ItemFilter selects inbox items that wait for their time, or for the end of a pause. Empty fields other than Tenant match all.
+type ItemFilter struct {
+	GroupKey            // Tenant may be AllTenants, unless User or StoredBefore is set
+	Category, User, Key string
+	StoredBefore        time.Time // requires a group
+}
+
+func (f ItemFilter) args(more ...any) []any {
+	return append([]any{f.Tenant, f.Name, optionalTime(f.StoredBefore), pgUUID(FirstIDAt(f.StoredBefore))}, more...)
+}
+
 // The order rules out the other indexes.
+const countItemsTemplate = `
+select count(*) from (
+    select from @user_notices n
+     where {scope} and ` + itemWaitsSQL + ` and ` + storedBeforeSQL + `
+       and $5::text in ('', n.category) and $6::text in ('', n.key) and $7::text is not null
+     order by {order} limit $8::bigint) n`
+
+var (
+	countGroupItemsSQL     = register(countItemsTemplate, "{scope}", ofItemGroupSQL+` and `+ofItemTenantSQL, "{order}", `n.group_name`)
+	countEveryGroupItemSQL = register(countItemsTemplate, "{scope}", ofItemGroupSQL, "{order}", `n.group_name`)
+	countAnyItemsSQL       = register(countItemsTemplate, "{scope}", `$1::text in (chr(10), n.tenant)`, "{order}", `n.group_name`)
+	countUserItemsSQL      = register(countItemsTemplate, "{order}", `n.created_at`, "{scope}",
+		`n.ref = (select u.ref from @users u where u.tenant = $1 and u.id = $7) and $2::text in ('', n.group_name)`)
+)
+
+// CountWaitingItems counts up to limit items. Without a group or a user, it may read the scheduled items of all tenants.
+func (s *Store) CountWaitingItems(ctx context.Context, q Querier, f ItemFilter, limit int) (int, error) {
+	st := countGroupItemsSQL
+	switch {
+	case f.User != "":
+		st = countUserItemsSQL
+	case f.Name == "":
+		st = countAnyItemsSQL
+	case f.Tenant == AllTenants:
+		st = countEveryGroupItemSQL
+	}
+	return s.countPinned(ctx, q, st, f.args(f.Category, f.Key, f.User, limit))
+}
+
+func (s *Store) countPinned(ctx context.Context, q Querier, st statement, args []any) (int, error) {
+	counts, err := collectPinned(ctx, q, s.sql(st), args, pgx.RowTo[int])
+	if err != nil {
+		return 0, err
+	}
+	return counts[0], nil
+}
+
 const dropScheduledTemplate = `
 with waiting as materialized (
     select n.tenant, n.ref, n.key from @user_notices n
-     where n.group_name = any(array(select $2::text)) and {tenant} and n.scheduled_content is not null
-       and n.created_at > statement_timestamp() and n.key <> $3
-     order by n.group_name for update
+     where {scope} and ` + itemWaitsSQL + ` and ` + storedBeforeSQL + ` and n.key <> $5
+     order by n.group_name limit $6::bigint for update of n
+), dropped as (
+    update @user_notices n set scheduled_content = null from waiting w
+     where n.tenant = any(array[w.tenant]) and n.ref = w.ref and n.key = w.key
 )
-update @user_notices n set scheduled_content = null from waiting w
- where n.tenant = any(array[w.tenant]) and n.ref = w.ref and n.key = w.key`
+select count(*) from waiting`
 
 var (
-	dropScheduledSQL             = register(dropScheduledTemplate, "{tenant}", `n.tenant = $1`)
-	dropScheduledInAllTenantsSQL = register(dropScheduledTemplate, "{tenant}", `$1::text is not null`)
+	dropScheduledSQL             = register(dropScheduledTemplate, "{scope}", ofItemGroupSQL+` and `+ofItemTenantSQL)
+	dropScheduledInAllTenantsSQL = register(dropScheduledTemplate, "{scope}", ofItemGroupSQL)
 )
 
-// DropScheduledItems removes a group's inbox items that are not due yet, except those of the notice with the key keep.
-func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, g GroupKey, keep string) error {
+// DropScheduledItems removes and counts a group's waiting inbox items, except those of the notice with the key keep.
+func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, g GroupKey, keep string) (int, error) {
 	st := dropScheduledSQL
 	if g.Tenant == AllTenants {
 		st = dropScheduledInAllTenantsSQL
 	}
-	_, err := collectPinned(ctx, tx, s.sql(st), []any{g.Tenant, g.Name, keep}, pgx.RowTo[bool])
-	return err
+	return s.countPinned(ctx, tx, st, ItemFilter{GroupKey: g}.args(keep, math.MaxInt32))
+}
+
+var auditItemsSQL = register(`
+insert into @operations (id, what, tenant, group_name, affected, actor, reason) overriding system value
+values ({operation_id}, 'cancel_items', $1, $2, $3::integer, $4, $5)`)
+
+// CancelItems removes up to limit waiting items of one tenant's group that were stored before a time, and audits that.
+func (s *Store) CancelItems(ctx context.Context, tx Querier, g GroupKey, before time.Time, limit int, by By) (int, error) {
+	n, err := s.countPinned(ctx, tx, dropScheduledSQL, ItemFilter{GroupKey: g, StoredBefore: before}.args("", limit))
+	if n > 0 {
+		_, err = tx.Exec(ctx, s.sql(auditItemsSQL), g.Tenant, g.Name, n, by.Actor, by.Reason)
+	}
+	return n, err
 }
 
 var isNoticeSQL = register(`

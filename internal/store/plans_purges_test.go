@@ -20,15 +20,17 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	var tenant string
 	require.NoError(t, p.pool.QueryRow(t.Context(), p.store.expand(`select tenant from @notifications where id = $1`), ids[0]).Scan(&tenant))
 
-	sql, scheduled := p.store.sql, []string{"user_notices_scheduled_group", "user_notices_pkey"}
+	sql, waiting := p.store.sql, []string{"user_notices_scheduled_group", "groups_pkey", "notifications_group"}
+	scheduled := append([]string{"user_notices_pkey"}, waiting...)
+	items := ItemFilter{GroupKey: GroupKey{tenant, "g"}, StoredBefore: lastTime}
 	deaths := deathColumns.args([]Suppression{{Tenant: tenant, Channel: "PUSH", Address: "a", CreatedAt: lastTime}})
 	plans := map[string]planned{
 		"lock":           {sql: sql(lockPurgedJobsSQL), args: []any{tenant, pgUUID(uuid.Nil), planBatch}, reads: []string{"notifications_tenant"}},
 		"erase contacts": {sql: sql(eraseContactsSQL), args: []any{[]string{"a"}, tenant, nil}, reads: []string{"user_contacts_address"}},
 		"address users":  {sql: sql(usersOfAddressesSQL), args: []any{[]string{"a"}, tenant, 1}, reads: []string{"user_contacts_address", "users_ref"}, sorts: 1},
 		"is notice":      {sql: sql(isNoticeSQL), args: []any{tenant, "a"}, reads: []string{"user_notices_key"}},
-		"drop items":     {sql: sql(dropScheduledSQL), args: []any{tenant, "g", ""}, reads: scheduled},
-		"drop all items": {sql: sql(dropScheduledInAllTenantsSQL), args: []any{AllTenants, "g", ""}, reads: scheduled},
+		"drop items":     {sql: sql(dropScheduledSQL), args: items.args("", planBatch), reads: scheduled},
+		"drop all items": {sql: sql(dropScheduledInAllTenantsSQL), args: items.args("", planBatch), reads: scheduled},
 		"revived":        {sql: sql(revivedDevicesSQL), args: deaths, reads: []string{"user_contacts_address"}},
 		"hide devices":   {sql: sql(hideDevicesSQL), args: deaths, reads: []string{"user_contacts_address"}},
 		"user stored":    {sql: sql(userStoredSQL), args: []any{tenant, "a"}, reads: []string{"users_pkey"}},
@@ -42,6 +44,13 @@ func TestSystemPlansOfPurges(t *testing.T) {
 			"notifications_pkey", "notification_attempts_pkey", "delivery_reports_pkey", "rate_limit_reservations_pkey", "category_usage_pkey",
 			"finished_jobs_pkey",
 		}},
+	}
+	for name, st := range map[string]statement{"group": countGroupItemsSQL, "all tenants": countEveryGroupItemSQL, "any": countAnyItemsSQL} {
+		plans["count items of "+name] = planned{sql: sql(st), args: items.args("", "", "", 1), reads: waiting}
+	}
+	plans["count items of user"] = planned{
+		sql: sql(countUserItemsSQL), args: items.args("", "", "a", 1),
+		reads: []string{"user_notices_scheduled", "users_pkey", "groups_pkey", "notifications_group"},
 	}
 	const contacts, preferences, byAddress = "user_contacts_pkey", "user_preferences_pkey", "user_contacts_address"
 	plans["next contacts"] = planned{sql: sql(nextContactsSQL), args: []any{tenant, planBatch}, reads: []string{contacts}}

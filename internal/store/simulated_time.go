@@ -37,7 +37,7 @@ with moved as materialized (
            + row_number() over (partition by n.ref order by n.id) as micros
       from @user_notices n where n.scheduled_content is not null and n.created_at > statement_timestamp() - $1::interval
 )
-update @user_notices n set id = m.id
+update @user_notices n set id = m.id, first_id = coalesce(n.first_id, n.id)
   from (select tenant, ref, key, (lpad(to_hex(micros / 1000), 12, '0') || to_hex(28672 + micros % 1000 * 4) || right(id::text, 17))::uuid as id
           from moved offset 0) m
  where n.tenant = m.tenant and n.ref = m.ref and n.key = m.key`

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"net/url"
@@ -160,42 +161,58 @@ type cancelRequest struct {
 }
 
 func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *string, yes bool) error {
-	total, until, err := s.cancelPages(ctx, cancelRequest{filter: r.filter, DryRun: true})
+	total, err := s.cancelPages(ctx, cancelRequest{filter: r.filter, DryRun: true})
 	if err != nil {
 		return explainMissingRoute(err)
 	}
-	if !r.DryRun && total > 0 {
-		if err := s.approve(ctx, "Cancel "+count(total, "pending job")+"?", reason, yes); err != nil {
+	until := total.Until
+	if !r.DryRun && total.Count+total.InboxItems > 0 {
+		if err := s.approve(ctx, "Cancel "+total.describe("pending job")+"?", reason, yes); err != nil {
 			return err
 		}
 		r.Until, r.Reason = until, *reason
-		if total, _, err = s.cancelPages(ctx, r); err != nil {
-			return &failure{exitRemain, fmt.Sprintf("stopped after at least %s; run the command again to continue: %v", count(total, "job"), err)}
+		if total, err = s.cancelPages(ctx, r); err != nil {
+			return &failure{exitRemain, fmt.Sprintf("stopped after at least %s; run the command again to continue: %v", total.describe("job"), err)}
 		}
 	}
 	switch {
 	case s.json:
-		return s.object(fmt.Appendf(nil, `{"count":%d,"until":%q}`, total, until))
+		total.Until = until
+		text, _ := json.Marshal(total) // it has only numbers and a string
+		return s.object(text)
 	case r.DryRun:
-		s.println(count(total, "pending job") + " would be cancelled.")
+		s.println(total.describe("pending job") + " would be cancelled.")
 	default:
-		s.println(count(total, "job") + " cancelled.")
+		s.println(total.describe("job") + " cancelled.")
 	}
 	return nil
 }
 
-// cancelPages repeats the request until no jobs remain. It returns the total and the first response's cutoff time.
-func (s *session) cancelPages(ctx context.Context, r cancelRequest) (total int, until api.TimeText, err error) {
+// cancelTotal is the sum of a bulk cancellation's responses.
+type cancelTotal struct {
+	Count      int          `json:"count"`
+	InboxItems int          `json:"inboxItems,omitempty"`
+	Until      api.TimeText `json:"until"` // the first response's, kept as text to send it back unchanged
+}
+
+func (t cancelTotal) describe(job string) string {
+	if t.InboxItems == 0 {
+		return count(t.Count, job)
+	}
+	return count(t.Count, job) + " and " + count(t.InboxItems, "scheduled inbox item")
+}
+
+// cancelPages repeats the request until nothing remains.
+func (s *session) cancelPages(ctx context.Context, r cancelRequest) (total cancelTotal, err error) {
 	for {
 		var page struct {
-			Count      int
-			Until      api.TimeText // kept as text, to send it back unchanged
+			cancelTotal
 			NextCursor string
 		}
 		_, err = s.post(ctx, "/notifications/cancel", r, &page)
-		total, until, r.Cursor = total+page.Count, cmp.Or(until, page.Until), page.NextCursor
-		if err != nil || r.Cursor == "" {
-			return total, until, err
+		total = cancelTotal{total.Count + page.Count, total.InboxItems + page.InboxItems, cmp.Or(total.Until, page.Until)}
+		if r.Cursor = page.NextCursor; err != nil || r.Cursor == "" {
+			return total, err
 		}
 	}
 }

@@ -130,6 +130,9 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 	case !p.EstimatedEnd.IsZero():
 		line += " Estimated end: " + s.clock(p.EstimatedEnd.Time) + "."
 	}
+	if p.InboxItems > 0 {
+		line += " It also has " + count(p.InboxItems, "scheduled inbox item") + "."
+	}
 	s.println(line)
 	cancelled := strconv.Itoa(p.Cancelled)
 	if p.Digested > 0 {
@@ -159,6 +162,9 @@ func (s *session) changeGroup(ctx context.Context, g groupRef, action, reason st
 		s.println(g.name + " is cancelled" + g.place() + ". Workers are updating its jobs.")
 	default:
 		s.println(fmt.Sprintf("%s cancelled; %d in flight will get no further attempt.", count(done.Cancelled, "job"), done.InFlight))
+	}
+	if done.InboxItems > 0 {
+		s.println(count(done.InboxItems, "scheduled inbox item") + " removed.")
 	}
 	if done.Tenants > 0 {
 		s.println("It has jobs in " + count(done.Tenants, "tenant") + ".")

@@ -33,6 +33,7 @@ type Match struct {
 	Tenants int
 
 	target    Target
+	found     bool     // it has jobs, or inbox items that wait
 	others    []string // some other tenants that have jobs in the group
 	ownPauses []string // if the target is all tenants, those that are also paused alone
 	spellings []string // names that differ only in case
@@ -60,7 +61,11 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 			m.ownPauses = append(m.ownPauses, tenant.Name)
 		}
 	}
-	if err != nil || m.HasJobs {
+	if m.found = m.HasJobs; err != nil || m.found {
+		return m, err
+	}
+	items, err := s.CountWaitingItems(ctx, q, store.ItemFilter{GroupKey: t.GroupKey}, 1)
+	if m.found = items > 0; err != nil || m.found {
 		return m, err
 	}
 	scope := t.GroupKey
@@ -74,7 +79,7 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 
 // StaysPaused reports whether a pause in all tenants outlasts the resumption in one tenant. A tenant without jobs must not learn of the group.
 func (m *Match) StaysPaused() bool {
-	return (m.HasJobs || m.target.SeesAll) && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
+	return (m.found || m.target.SeesAll) && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
 }
 
 // Suspect reports whether the caller probably meant other jobs. Otherwise, a group without jobs may just be finished and deleted.
@@ -89,11 +94,11 @@ func (m *Match) Warning(action store.GroupAction) string {
 		}
 	}
 	resumes := action == store.ResumeGroup
-	say(!m.HasJobs, "Nothing matched: the group has no jobs"+m.place()+".")
-	say(!m.HasJobs && action == store.PauseGroup, "The pause applies to jobs that are scheduled there later.")
+	say(!m.found, "Nothing matched: the group has no jobs"+m.place()+".")
+	say(!m.found && action == store.PauseGroup, "The pause applies to jobs that are scheduled there later.")
 	say(resumes && m.StaysPaused(), "The group stays paused, because an operator paused it in all tenants. It must be resumed in all tenants.")
-	say(resumes && m.HasJobs && m.PausedAt.IsZero() && !m.StaysPaused(), "Nothing was resumed: the group was not paused"+m.placeOfPause()+".")
-	say(m.HasJobs && m.others != nil, "This covers only the default tenant's jobs.")
+	say(resumes && m.found && m.PausedAt.IsZero() && !m.StaysPaused(), "Nothing was resumed: the group was not paused"+m.placeOfPause()+".")
+	say(m.found && m.others != nil, "This covers only the default tenant's jobs.")
 	say(m.others != nil, "Other tenants have this group: "+list(m.others)+". "+SelectTenants)
 	say(len(m.spellings) > 0, "Group names are case-sensitive. Did you mean "+list(m.spellings)+"?")
 	say(m.ownPauses != nil && (resumes || action == ""),

@@ -90,10 +90,15 @@ func (r *runner) pastDueItems(d time.Duration) time.Duration {
 	return d
 }
 
+func (s settings) pausesGroupOf(notice step) bool {
+	group := notice.text("group")
+	return s.find("pause-group tenant=%s group=%s", notice.text("tenant"), group).exists() || s.find("pause-group-all group=%s", group).exists()
+}
+
 // showDueItems checks that the items that have become due appear, unless their users have turned the inbox off.
 func (r *runner) showDueItems(ctx context.Context) error {
 	now := r.current()
-	due := filter(now.all("scheduled"), func(item step) bool { return r.untilDue(item) < 0 })
+	due := filter(now.all("scheduled"), func(item step) bool { return r.untilDue(item) < 0 && !now.pausesGroupOf(item) })
 	r.drop(func(fact step) bool { return fact.verb == "scheduled" && slices.ContainsFunc(due, fact.sameTarget) })
 	for _, item := range due {
 		if !now.forbidsChannel(userOf(item), item.text("category"), "INBOX") {
@@ -109,7 +114,7 @@ func (r *runner) showDueItems(ctx context.Context) error {
 	return nil
 }
 
-// dropScheduled forgets the items of a group that are not due yet.
+// dropScheduled forgets the items of a group that have not appeared.
 func (r *runner) dropScheduled(s step, allTenants bool) {
 	r.drop(func(fact step) bool {
 		return fact.verb == "scheduled" && fact.text("group") == s.text("group") && (allTenants || fact.text("tenant") == s.text("tenant"))

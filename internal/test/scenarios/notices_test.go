@@ -123,7 +123,11 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 	for _, u := range fresh {
 		own := filter(added, func(req *request) bool { return userOf(req.step) == u })
 		item := category.has("inbox") && !n.Sensitive && (s.has("ahead") && !outdated || !s.has("ahead") && !now.forbidsChannel(u, n.Category, "INBOX"))
-		if item && s.has("ahead") {
+		if held := !s.has("ahead") && now.pausesGroupOf(s); held && outdated {
+			item = false
+		} else if item && held {
+			r.note(ctx, "scheduled %v key=%s category=%s group=%s due=%d", u, n.Key, n.Category, n.Group, r.mark().at.Add(-time.Minute).UnixMilli())
+		} else if item && s.has("ahead") {
 			r.note(ctx, "scheduled %v key=%s category=%s group=%s due=%d", u, n.Key, n.Category, n.Group, r.mark().at.Add(time.Until(n.SendAt)).UnixMilli())
 		} else if item {
 			r.note(ctx, "item %v key=%s", u, n.Key)

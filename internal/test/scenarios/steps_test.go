@@ -420,7 +420,7 @@ func (r *runner) pauseGroup(ctx context.Context, s step) error {
 		group = r.app.Group(s.text("group")).InAllTenants()
 	}
 	_, err := group.SetPaused(ctx, inverses[s.verb] != "", op)
-	return cmp.Or(err, r.set(ctx, s))
+	return cmp.Or(err, r.set(ctx, s), r.showDueItems(ctx))
 }
 
 func (r *runner) setLimits(ctx context.Context, s step) error {

@@ -17,6 +17,7 @@ type BulkCancelled struct {
 	Count      int      `json:"count" minimum:"0" doc:"Number of jobs that this request cancelled or counted"`
 	Until      Time     `json:"until" doc:"The request covered jobs created before this time"`
 	NextCursor Text     `json:"nextCursor" doc:"The cursor to continue with, or null if no jobs remain"`
+	InboxItems int      `json:"inboxItems,omitempty" minimum:"0" doc:"Number of scheduled and paused inbox items that this request removed or counted"`
 }
 
 // BulkRetried is the result of redriving one batch of jobs.
@@ -54,6 +55,7 @@ type GroupProgress struct {
 	DeadLettered int      `json:"deadLettered" minimum:"0"`
 	Cancelled    int      `json:"cancelled" minimum:"0"`
 	Digested     int      `json:"digested" minimum:"0" doc:"Items that are part of a digest. They also count as cancelled"`
+	InboxItems   int      `json:"inboxItems,omitempty" minimum:"0" doc:"Inbox items that wait for their time or for the end of a pause"`
 	Cancelling   bool     `json:"cancelling" doc:"Whether workers are still marking the jobs as cancelled"`
 	PausedAt     Time     `json:"pausedAt" nullable:"true"`
 	EstimatedEnd Time     `json:"estimatedEnd" nullable:"true" doc:"Based on the rate of the last five minutes and the last due time"`
@@ -73,12 +75,13 @@ type GroupPaused struct {
 
 // GroupCancelled is the result of cancelling a group.
 type GroupCancelled struct {
-	_         struct{} `additionalProperties:"true"`
-	Cancelled int      `json:"cancelled" minimum:"0" doc:"Number of pending jobs that this request cancelled"`
-	InFlight  int      `json:"inFlight" minimum:"0" doc:"Number of processing jobs, which may still be sent but get no further attempt"`
-	More      bool     `json:"more" doc:"Whether the counts cover only a first batch of up to 1,000 jobs. Workers cancel the rest"`
-	Tenants   int      `json:"tenants,omitempty" minimum:"0" doc:"With allTenants, the number of tenants that have jobs in the group"`
-	Warning   string   `json:"warning,omitempty" doc:"Present if nothing matched, or if the request covered less than you may expect"`
+	_          struct{} `additionalProperties:"true"`
+	Cancelled  int      `json:"cancelled" minimum:"0" doc:"Number of pending jobs that this request cancelled"`
+	InFlight   int      `json:"inFlight" minimum:"0" doc:"Number of processing jobs, which may still be sent but get no further attempt"`
+	More       bool     `json:"more" doc:"Whether the counts cover only a first batch of up to 1,000 jobs. Workers cancel the rest"`
+	InboxItems int      `json:"inboxItems,omitempty" minimum:"0" doc:"Number of scheduled and paused inbox items that this request removed"`
+	Tenants    int      `json:"tenants,omitempty" minimum:"0" doc:"With allTenants, the number of tenants that have jobs in the group"`
+	Warning    string   `json:"warning,omitempty" doc:"Present if nothing matched, or if the request covered less than you may expect"`
 }
 
 // GroupSummary is one tenant's group.
