@@ -12,14 +12,7 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// unlimited is the format of a file that is never shortened.
-const unlimited size.Format = "none"
-
-// limitsByName has the channels and markups that imply their limits. Telegram's are the lowest of the chats.
-var limitsByName = map[string]size.Format{
-	"email": unlimited, "sms": size.SMS, "inbox": size.Inbox, "slack": size.Slack, "telegram": size.Telegram,
-	"push": size.Push, "ios": size.Push, "android": size.Push, "apns": size.Push, "fcm": size.Push, "webpush": size.Push,
-}
+const unlimited = size.Unlimited
 
 // limitsOf returns the limits of a message. A vendor's member reveals them if neither the file nor the channel does.
 func (j *job) limitsOf(f *file, m members) size.Format {
@@ -27,8 +20,8 @@ func (j *job) limitsOf(f *file, m members) size.Format {
 	switch {
 	case f != nil && f.limits != "":
 		return f.limits
-	case limitsByName[base] != "":
-		return limitsByName[base]
+	case size.ByName[base] != "":
+		return size.ByName[base]
 	case m["slack"] != nil:
 		return size.Slack
 	case m["telegram"] != nil, base == "chat":

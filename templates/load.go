@@ -334,9 +334,9 @@ func declaredLimits(base string, m markup, own trees) size.Format {
 		return declared
 	}
 	if own["subject"] != nil {
-		return cmp.Or(limitsByName[base], unlimited)
+		return cmp.Or(size.ByName[base], unlimited)
 	}
-	return cmp.Or(limitsByName[base], limitsByName[string(m)])
+	return cmp.Or(size.ByName[base], size.ByName[string(m)])
 }
 
 // declaration returns "" unless a definition only names limits. Any other may be the application's own.
@@ -348,7 +348,7 @@ func declaration(limits *parse.Tree) size.Format {
 	if size.Format(name) == unlimited {
 		return unlimited
 	}
-	return limitsByName[name]
+	return size.ByName[name]
 }
 
 func markupOf(base string, own trees) (markup, error) {

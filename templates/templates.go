@@ -226,7 +226,7 @@ func (s *Set) render(n notifyq.Notification, forValidators bool) (json.RawMessag
 		err = errNeverLinked
 	}
 	if err != nil {
-		return nil, &notifyq.InvalidError{Field: "Payload", Rule: "cannot be rendered: " + err.Error()}
+		return nil, &notifyq.InvalidError{Field: "Payload", Rule: content.CannotRender + err.Error()}
 	}
 	return rendered.payload(), nil
 }

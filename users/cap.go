@@ -2,6 +2,7 @@ package users
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/notifyq/notifyq/internal/store"
@@ -68,4 +69,26 @@ func (caps *inboxCaps) grant(tenant string, a allowance) {
 		caps.allowances = map[string]allowance{}
 	}
 	caps.allowances[tenant] = a
+}
+
+// canAvoid reports whether an essential notice can be sent without what a full cap counts. A message needs neither its inbox
+// item nor shared content.
+func (f *fanOut) canAvoid(full store.Cap) bool {
+	switch {
+	case !f.essential || f.avoids(full):
+		return false
+	case full == store.CapInboxItems:
+		return slices.ContainsFunc(f.category.Via, func(via Via) bool { return via.Channel != Inbox })
+	}
+	return full == store.CapContentBytes && f.payloads.share != nil
+}
+
+// avoids reports whether this attempt must add nothing that a cap counts.
+func (f *fanOut) avoids(full store.Cap) bool { return f.essential && slices.Contains(f.full, full) }
+
+// dropItem undoes planItem, because the inbox cap is full.
+func (f *fanOut) dropItem(a *addressee) {
+	a.item, a.reached, a.channels[Inbox] = nil, false, skipCap
+	a.notice, a.createdAt = noticeID(f.now), f.now
+	f.payloads.warn(Inbox, "the item was not stored, because the tenant has reached its inboxItems cap")
 }

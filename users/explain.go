@@ -49,6 +49,7 @@ const (
 	skipExpired    skip = notifyq.ReasonExpired
 	skipReplaced   skip = notifyq.ReasonReplaced
 	skipSensitive  skip = "sensitive"
+	skipCap        skip = "cap_reached"
 )
 
 var skipTexts = map[skip]string{
@@ -60,6 +61,7 @@ var skipTexts = map[skip]string{
 	skipExpired:    "The notice would have expired before it was due.",
 	skipReplaced:   "A newer notice had replaced this one.",
 	skipSensitive:  "A sensitive notice creates no inbox item.",
+	skipCap:        "The item was not stored, because the tenant had reached its cap on inbox items.",
 }
 
 func (s skip) outcome(channel notifyq.Channel) Outcome {

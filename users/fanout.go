@@ -30,8 +30,9 @@ type fanOut struct {
 	q           *store.Unit
 	n           *Notice
 	fingerprint []byte
-	secrets     []byte // an unkeyed hash of sensitive contents, which must not be stored
-	contended   bool   // an earlier attempt ended with errRaced
+	secrets     []byte      // an unkeyed hash of sensitive contents, which must not be stored
+	contended   bool        // an earlier attempt ended with errRaced
+	full        []store.Cap // the caps that refused earlier attempts
 
 	now       time.Time // by the database clock
 	category  Category
@@ -315,6 +316,9 @@ func (f *fanOut) plan(a *addressee) (err error) {
 			a.channels[via.Channel] = f.planJobs(a, via)
 		}
 	}
+	if a.item != nil && f.avoids(store.CapInboxItems) {
+		f.dropItem(a)
+	}
 	return err
 }
 
@@ -409,7 +413,7 @@ func (f *fanOut) record(ctx context.Context) error {
 	return err
 }
 
-// result lists the users in the order of Notice.To, and logs those who point to a mistake.
+// result lists the users in the order of Notice.To, and logs those who point to a mistake. It adds the gaps to ctx's warnings.
 func (f *fanOut) result(ctx context.Context) Result {
 	r, listed, unknown := Result{Jobs: f.jobIDs, Retracted: f.retracted}, make(map[string]bool, len(f.n.To)), 0
 	for _, id := range f.n.To {
@@ -424,7 +428,12 @@ func (f *fanOut) result(ctx context.Context) Result {
 		}
 		listed[id] = true
 	}
-	for _, g := range f.payloads.warnings {
+	for i, g := range f.payloads.warnings {
+		if i < maxGaps {
+			f.c.core.Collect(ctx, fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
+		} else if i == maxGaps {
+			f.c.core.Collect(ctx, fmt.Sprintf("The log has %d more as notice.incomplete.", len(f.payloads.warnings)-i))
+		}
 		f.c.core.Log.WarnContext(ctx, "notice.incomplete", "tenant", f.c.tenant, "category", f.n.Category, "channel", g.channel, "reason", g.reason)
 	}
 	if unknown > 0 || f.rejected > 0 {

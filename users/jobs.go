@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // This file chooses and stores the jobs of a notice.
@@ -48,6 +49,9 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	due := cmp.Or(a.sendAt, f.now).Add(via.Delay)
 	// One channel's delay or one user's zone must not make the whole notice invalid.
 	if (f.n.Local || via.Delay > 0) && !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin)) {
+		if a.on(via.Channel) != nil && f.allows(a, via.Channel) {
+			f.payloads.warn(via.Channel, "some jobs were not stored, because the notice would have expired before they were due")
+		}
 		return skipExpired
 	}
 	// A job that waits is stored even if its channel is off, because the preference at that time decides. An opt-in channel
@@ -108,7 +112,7 @@ func (f *fanOut) schedule(ctx context.Context) error {
 	for _, a := range f.fresh {
 		waiting = append(waiting, a.jobs...)
 	}
-	if (len(f.fresh) >= minSharers || testmode.Shares(ctx)) && !f.n.Sensitive {
+	if (len(f.fresh) >= minSharers || testmode.Shares(ctx)) && !f.n.Sensitive && !f.avoids(store.CapContentBytes) {
 		ids := map[string]string{} // each locale and channel has the same texts
 		f.payloads.share = func(text string) (_ string, err error) {
 			if ids[text] == "" {
@@ -185,6 +189,7 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, 
 		return nil, invalid(field, broken.Rule+" (channel "+string(refused.channel)+")")
 	}
 	j.to.refused = append(j.to.refused, refused.channel)
+	f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them") // its rule may quote them
 	switch f.rejected++; {
 	case j.fallbacks == nil:
 		return nil, nil
@@ -196,6 +201,9 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, 
 
 // stored records a new job. If that has a fallback, it returns the jobs for the other devices on both channels.
 func (f *fanOut) stored(j plannedJob, s *notifyq.Scheduled) (others []plannedJob) {
+	if s.Job.Warning != "" {
+		f.payloads.warn(j.contact.channel, s.Job.Warning)
+	}
 	if j.isFallback {
 		f.fallbackIDs, j.set.fallbacks = append(f.fallbackIDs, s.ID), append(j.set.fallbacks, s.ID.String())
 		return nil

@@ -72,6 +72,9 @@ type Result struct {
 	Unreached []string
 	// Retracted means that the call stored nothing, because of [Client.Retract].
 	Retracted bool
+	// Warning says which channels will fail or were left out, such as a push message that is too long. It also names probable
+	// mistakes. The rest of the notice was stored. The text is meant for display, and covers only this call.
+	Warning string
 }
 
 // Notify stores a notice's jobs and inbox items, all or none. Each user gets a job for each address and device that the
@@ -79,6 +82,9 @@ type Result struct {
 //
 // The call is safe to repeat within Config.Retention, whatever has changed since. It returns [notifyq.ErrKeyReused] if one of
 // the users got a different notice with the same key. It also returns the refusals of [notifyq.Client.Schedule].
+//
+// If the inbox items exceed the tenant's cap, it returns [notifyq.ErrCapReached]. An essential category that has other channels
+// is instead sent without its items, and with a warning.
 func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if err := cmp.Or(c.broken, c.checkNotice(&n)); err != nil {
 		return Result{}, err
@@ -90,12 +96,11 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	}
 	f := &fanOut{}
 	attempt := func(u *store.Unit) error {
-		f = &fanOut{c: c, q: u, n: &n, fingerprint: fingerprint, secrets: secrets, contended: f.contended}
+		f = &fanOut{c: c, q: u, n: &n, fingerprint: fingerprint, secrets: secrets, contended: f.contended, full: f.full}
 		return f.run(ctx)
 	}
 	err := c.inUnit(ctx, "notify", c.sharedLock(&n), attempt)
-	if errors.Is(err, errRaced) {
-		f.contended = true
+	for f.adapt(err) {
 		err = c.inUnit(ctx, "notify", c.sharedLock(&n), attempt)
 	}
 	if err != nil {
@@ -104,8 +109,27 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if !c.joined() && len(f.jobIDs) > 0 {
 		c.core.Wake(ctx)
 	}
-	c.warnOfExtra(ctx, &n, &f.category)
-	return f.result(ctx), nil
+	own, warnings := c.queue.WithWarnings(ctx)
+	result := f.result(own)
+	c.warnOfExtra(own, &n, &f.category)
+	if result.Warning = warnings(); result.Warning != "" {
+		c.core.Collect(ctx, result.Warning)
+	}
+	return result, nil
+}
+
+// adapt reports whether another attempt can succeed after err, and prepares it. Each cause is retried once.
+func (f *fanOut) adapt(err error) bool {
+	if errors.Is(err, errRaced) && !f.contended {
+		f.contended = true
+		return true
+	}
+	reached, ok := errors.AsType[*store.CapError](err)
+	if !ok || !f.canAvoid(reached.Cap) {
+		return false
+	}
+	f.full = append(f.full, reached.Cap)
+	return true
 }
 
 // checkNotice validates n and applies its defaults. It does not rely on the checks of jobs, because there may be none.

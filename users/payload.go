@@ -38,6 +38,7 @@ type payloads struct {
 
 	// lenient is true if check has passed. A job is then stored even if it cannot be rendered for its user.
 	lenient  bool
+	missing  []notifyq.Channel // those for which check found no file
 	warnings []gap
 
 	shapes map[shapeKey]shape
@@ -63,6 +64,7 @@ type shapeKey struct {
 	channel notifyq.Channel
 	locale  string
 	digest  bool
+	browser bool // the job has a Web Push subscription
 }
 
 // A shape is the part of a payload that users have in common.
@@ -73,7 +75,7 @@ type shape struct {
 
 // of returns the payload of a job.
 func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []byte, err error) {
-	s, err := p.shape(u, to.channel, digest)
+	s, err := p.shape(u, to, digest)
 	if err != nil {
 		return nil, err
 	}
@@ -102,11 +104,10 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 	if len(audience) == 0 || content.HasReference(p.notice.Data) { // the client's validators expand references
 		return nil
 	}
-	var missing []notifyq.Channel
 	for via, channel := range category.channels() {
 		serving := sample.Serving(stems, string(channel))
 		if len(serving) == 0 {
-			missing = append(missing, channel)
+			p.missing = append(p.missing, channel)
 		}
 		var digest *notifyq.Digest
 		if via.Digest > 0 && !p.notice.Sensitive {
@@ -122,7 +123,7 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 			}
 		}
 	}
-	for _, channel := range missing {
+	for _, channel := range p.missing {
 		if p.lenient && channel != Inbox { // otherwise the notice is refused
 			p.warn(channel, fmt.Sprintf("the template %q has no file for this channel in the default language, so its jobs wait", p.notice.Template))
 		}
@@ -142,7 +143,7 @@ func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Chann
 		if err == nil && channel == Inbox {
 			_, err = storedItem("Template", rendered)
 		}
-		if err == nil || isTooLong(err) { // refusal decides, for the channels that are used
+		if err == nil || isTooLong(err) { // try decides, for the channels that are used
 			return nil
 		}
 		first = cmp.Or(first, err)
@@ -170,8 +171,9 @@ func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
 }
 
 // shape builds and checks a shape on its first use.
-func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Digest) (s shape, err error) {
-	key := shapeKey{channel, u.Locale, digest != nil}
+func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape, err error) {
+	channel := to.channel
+	key := shapeKey{channel, u.Locale, digest != nil, to.subscription != ""}
 	if s, ok := p.shapes[key]; ok {
 		return s, nil
 	}
@@ -185,8 +187,10 @@ func (p *payloads) shape(u *User, channel notifyq.Channel, digest *notifyq.Diges
 		s.template = p.template(u, "data", p.notice.Data)
 		// The client's validators check references after expanding them.
 		if channel != Inbox && !content.HasReference(s.template) {
-			err = p.refusal(u, channel, digest)
+			err = p.try(u, to, s, digest)
 		}
+	} else if channel != Inbox {
+		p.measure(to, s.extra)
 	}
 	if err == nil && p.share != nil && digest == nil && len(s.extra)+len(s.template) > minSharedBytes {
 		var parts sharedParts
@@ -234,15 +238,55 @@ func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedPa
 	return parts, err
 }
 
-// refusal returns why a user's job refuses the notice. After check, that is only a sensitive message that is too long.
-func (p *payloads) refusal(u *User, channel notifyq.Channel, digest *notifyq.Digest) error {
-	if p.lenient && !p.notice.Sensitive {
-		return nil
+// try renders the first job of a shape, and warns if it will not be sent as it was meant. It returns why the job refuses the
+// notice. After check, that is only a sensitive message that is too long.
+func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) error {
+	if to.subscription != "" { // it implies the limits of Web Push, whatever the channel's name
+		s.extra = strictjson.WithMember(s.extra, "subscription", []byte(to.subscription))
 	}
-	if _, err := p.render(u, channel, digest); !p.lenient || isTooLong(err) {
+	strict := content.WithTemplate(s.extra, s.template, content.User{ID: u.ID, Name: u.Name})
+	_, err := p.renderPayload(strict, u, to.channel, digest)
+	if err == nil || !p.lenient || isTooLong(err) {
 		return err
 	}
+	renders := func(locale string) bool { // a lenient job may be too long
+		_, err := p.renderWith(s.extra, &User{ID: u.ID, Name: u.Name, Locale: locale, TimeZone: u.TimeZone}, to.channel, digest)
+		return err == nil
+	}
+	switch reason := ruleOf(err); {
+	case renders(u.Locale):
+		p.warn(to.channel, willFail+reason)
+	case renders(""):
+		p.warn(to.channel, "the default language is used: "+reason)
+	case !slices.ContainsFunc(p.missing, func(c notifyq.Channel) bool { return covers(c, to.channel) }):
+		p.warn(to.channel, "jobs wait until the template is corrected: "+reason)
+	}
 	return nil
+}
+
+const willFail = "the provider will probably refuse the message: "
+
+// measure warns of a plain payload that is too long for its channel. The client may have no validator that refuses it.
+func (p *payloads) measure(to *contact, payload []byte) {
+	base, _, _ := strings.Cut(strings.ToLower(string(to.channel)), ".")
+	limits := size.ByName[base]
+	if to.subscription != "" {
+		limits = size.Push
+	}
+	if limits == "" || limits == size.Unlimited {
+		return
+	}
+	if broken := size.Check(limits, payload); len(broken) > 0 {
+		p.warn(to.channel, willFail+broken[0].Field+" "+broken[0].Rule)
+	}
+}
+
+// ruleOf returns why a template failed, without the words that introduce a refusal.
+func ruleOf(err error) string {
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		return strings.TrimPrefix(broken.Field+" "+broken.Rule, broken.Field+" "+content.CannotRender)
+	}
+	return err.Error()
 }
 
 func isTooLong(err error) bool {
@@ -274,9 +318,12 @@ func (p *payloads) renderWith(extra []byte, u *User, channel notifyq.Channel, di
 	if p.lastTemplate == nil || p.lastLocale != u.Locale {
 		p.lastTemplate, p.lastLocale = p.template(u, "data", p.notice.Data), u.Locale
 	}
-	s := shape{extra: extra, template: p.lastTemplate}
+	return p.renderPayload(p.payload(shape{extra: extra, template: p.lastTemplate}, u), u, channel, digest)
+}
+
+func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
 	rendered, err := p.set.Render(notifyq.Notification{
-		Channel: channel, Payload: p.payload(s, u), TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
+		Channel: channel, Payload: payload, TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
 	})
 	return rendered, renamed("Template", err)
 }
@@ -295,9 +342,9 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 		return item, err
 	}
 	if item, _ = try(&User{ID: u.ID, Name: u.Name, TimeZone: u.TimeZone}); item != nil {
-		p.warn(Inbox, "the default language was used: "+err.Error())
+		p.warn(Inbox, "the default language was used: "+ruleOf(err))
 	} else {
-		p.warn(Inbox, "a user got no item: "+err.Error())
+		p.warn(Inbox, "a user got no item: "+ruleOf(err))
 	}
 	return item, nil
 }
@@ -376,7 +423,7 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 
 // item returns the content of a user's inbox item.
 func (p *payloads) item(u *User) ([]byte, error) {
-	s, err := p.shape(u, Inbox, nil)
+	s, err := p.shape(u, &contact{channel: Inbox}, nil)
 	if err != nil {
 		return nil, err
 	}

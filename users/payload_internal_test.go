@@ -19,7 +19,7 @@ func TestLocalesShareOneCopyOfExtra(t *testing.T) {
 		share:  func(string) (string, error) { return "id", nil },
 	}
 	extra := func(locale string) *byte {
-		s, err := p.shape(&User{Locale: locale}, "EMAIL", nil)
+		s, err := p.shape(&User{Locale: locale}, &contact{channel: "EMAIL"}, nil)
 		require.NoError(t, err)
 		return &s.extra[0]
 	}

@@ -3,10 +3,13 @@ package users_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"log/slog"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/fstest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -59,7 +62,9 @@ func TestAMissingFileHoldsBackOnlyItsChannel(t *testing.T) {
 
 	a.put(person("ann", "+12025550123"), person("ben"))
 	a.addDevice("ben", "token")
-	require.Len(t, a.notify(news("a", "ann", "ben")).Jobs, 2)
+	result := a.notify(news("a", "ann", "ben"))
+	require.Len(t, result.Jobs, 2)
+	require.Equal(t, `PUSH: the template "news" has no file for this channel in the default language, so its jobs wait.`, result.Warning)
 	require.Contains(t, log.String(), "notice.incomplete")
 	require.Equal(t, []string{"+12025550123 a"}, a.run(0))
 
@@ -173,4 +178,65 @@ func TestAPlainNoticeSkipsAChannelWithoutAPayload(t *testing.T) {
 	n.Key, n.Extra = "b", nil
 	_, err = a.Notify(t.Context(), n)
 	requireInvalid(t, "Extra[SMS]", err)
+}
+
+func TestNotifyWarnsOfAMessageThatCannotFit(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push}, users.Via{Channel: sms}, users.Via{Channel: "BROWSER"})
+	ben := person("ben", "+12025550124")
+	ben.Locale = "de"
+	a.put(person("ann", home, "+12025550123"), ben)
+	a.addDevice("ann", "token")
+	require.NoError(t, a.AddDevice(t.Context(), "ann", users.Device{Channel: "BROWSER", Subscription: subscription}))
+	long := strings.Repeat("x", 5000)
+	data := `{{define "body"}}b{{end}}{{define "json"}}{"data":{"own":"` + long + `"}}{{end}}`
+	for i, c := range []struct{ file, source, want string }{
+		{"push", data, `^PUSH: the provider will probably refuse .*news/push.tmpl: body must keep the push message within 3993 bytes[^:]*$`},
+		{"browser", `{{define "markup"}}plain{{end}}` + data, `^BROWSER: .* within 3993 bytes`},
+		{"sms", long, `^SMS: .*news/sms.tmpl: text must be at most 1600 characters[^:]*$`},
+		{"sms.de", long, `^SMS: .*news/sms.de.tmpl: text must be at most 1600 characters`},
+		{"sms.de", "{{.Data.old}}", `^SMS: the default language is used: .*\.Data.old is missing\.$`},
+		{"sms", "{{index .Data.texts .User.ID}}", `^SMS: jobs wait until the template is corrected`},
+		{"sms", "{{.Data.long}}", `^$`}, // it is shortened
+	} {
+		files := map[string]string{
+			"email": `{{define "subject"}}s{{end}}{{define "text"}}t{{end}}`, "push": "p", "sms": "s", "browser": `{{define "markup"}}plain{{end}}b`,
+		}
+		files[c.file] = c.source
+		a.withFiles(files)
+		n := news(strconv.Itoa(i), "ann", "ben")
+		n.Data = []byte(`{"texts":{"ben":"b"},"long":"` + long + `"}`)
+		result := a.notify(n)
+		require.Regexp(t, c.want, result.Warning, c.file)
+		require.Len(t, result.Jobs, 5)
+		require.Contains(t, a.run(0), home+" t")
+	}
+}
+
+func TestNotifyWarnsOfTheChannelsThatItLeftOut(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: push}, users.Via{Channel: email, Delay: time.Hour})
+	a.put(person("ann", home, "+12025550123"))
+	a.addDevice("ann", "token")
+	queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{
+		Schema: a.db.Schema, Logger: slog.New(slog.DiscardHandler), Recipients: map[notifyq.Channel]func(string) (string, error){
+			sms: func(number string) (string, error) { return "", errors.New(number + " is a landline") },
+		},
+	})
+	require.NoError(t, err)
+	a.Client, err = users.New(a.pool, queue, users.Config{})
+	require.NoError(t, err)
+	ctx, collected := queue.WithWarnings(t.Context())
+	result, err := a.Notify(ctx, users.Notice{
+		Key: "a", Category: "news", To: []string{"ann"}, ExpiresAt: time.Now().Add(time.Minute), Extra: map[notifyq.Channel]json.RawMessage{
+			sms: []byte(`{"text":"a"}`), email: []byte(`{"text":"a"}`), "FAX": []byte(`{}`),
+			push: []byte(`{"data":{"own":"` + strings.Repeat("x", 5000) + `"}}`),
+		},
+	})
+	require.NoError(t, err)
+	require.Equal(t, "EMAIL: some jobs were not stored, because the notice would have expired before they were due. "+
+		"PUSH: the provider will probably refuse the message: body must keep the push message within 3993 bytes. "+
+		"SMS: some contacts were skipped, because the channel's validator refused them. "+
+		`Extra[FAX] is ignored, because the category "news" has no such channel.`, result.Warning)
+	require.Equal(t, result.Warning, collected())
 }

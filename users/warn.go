@@ -18,6 +18,8 @@ const (
 	maxLoggedWarnings = 100 // in that time
 	// maxChannelWarnings limits the warnings of one call.
 	maxChannelWarnings = 3
+	// maxGaps limits the gaps that Result.Warning describes.
+	maxGaps = 10
 )
 
 // loggedWarnings keeps a mistake in a frequent call from flooding the log.

@@ -171,6 +171,10 @@ func TestATenantsLimitsRefuseUsersAndNotices(t *testing.T) {
 	s.ok(acme, request, body)
 	body = strings.Replace(body, "comment-17", "comment-18", 1)
 	require.Contains(t, s.refused(acme, request, body, http.StatusConflict, "cap_reached").Detail, "inboxItems")
+	s.ok(backend, "PUT /policies/mention", `{"essential": true}`)
+	require.Contains(t, parse[struct{ Warning string }](t, s.ok(acme, request, body)).Warning, "INBOX: the item was not stored")
+	s.ok(backend, "DELETE /policies/mention", "")
+	body = strings.Replace(body, "comment-18", "comment-19", 1)
 	s.ok(backend, "PUT /tenants/acme/limits", `{"backlog": 1}`)
 	s.refused(acme, request, body, http.StatusTooManyRequests, "backlog_full")
 }

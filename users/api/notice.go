@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -77,7 +78,7 @@ type noticeResult struct {
 	Replayed  []string `json:"replayed" nullable:"false" doc:"The users who got the notice from an earlier request"`
 	Unreached []string `json:"unreached" nullable:"false" doc:"The users who got nothing: they are unknown, have no contact or have opted out, or the notice was replaced"`
 	Retracted bool     `json:"retracted,omitempty" doc:"The notice was retracted, so nothing was stored"`
-	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached, or after a probable mistake such as an unused entry of extra"`
+	Warning   string   `json:"warning,omitempty" doc:"Present if no user was reached, if a channel will fail or was left out, or after a probable mistake such as an unused entry of extra"`
 }
 
 var priorities = map[string]notifyq.Priority{
@@ -108,6 +109,7 @@ func (s server) notify(ctx context.Context, c *route.Call) (any, error) {
 			result.Warning += " Or a newer notice has replaced this one."
 		}
 	}
+	result.Warning = strings.TrimSpace(result.Warning + " " + done.Warning)
 	return result, err
 }
 

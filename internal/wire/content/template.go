@@ -161,3 +161,6 @@ func mayEscapeMember(payload []byte) bool {
 		payload = rest
 	}
 }
+
+// CannotRender starts the rule of a template's refusal, before its cause.
+const CannotRender = "cannot be rendered: "

@@ -27,6 +27,15 @@ const (
 	Telegram Format = "telegram"
 )
 
+// Unlimited is the format of a message that is never shortened.
+const Unlimited Format = "none"
+
+// ByName has the channels and markups that imply their limits. Telegram's are the lowest of the chats.
+var ByName = map[string]Format{
+	"email": Unlimited, "sms": SMS, "inbox": Inbox, "slack": Slack, "telegram": Telegram,
+	"push": Push, "ios": Push, "android": Push, "apns": Push, "fcm": Push, "webpush": Push,
+}
+
 // The limits.
 const (
 	TwilioCharacters   = 1600
