@@ -227,12 +227,14 @@ func (h *mailHost) installCLI(apiURL string) []string {
 
 func aliasReadsBounces(t *testing.T, h *mailHost) {
 	s := assemble(t, 1, h.sender(submissionURL, "SMTP_FROM=no-reply@mx.example.com", "REPORTS_SMTP_TOKEN="+bounceToken)...)
-	h.write("aliases", recipe(t, "report-webhooks.md", "no-reply: ", h.installCLI(s.api.base())...), 0o644)
+	pairs := append(h.installCLI(s.api.base()), "support@example.com", "ann@example.com")
+	h.write("aliases", recipe(t, "report-webhooks.md", "no-reply: ", pairs...), 0o644)
 	h.startPostfix()
 	c := s.as(owner)
 	c.awaitBounce(c.mailTo("full"))
 	c.awaitBounce(c.mailTo("left"))
 	c.requireOnlySuppressed("left")
+	h.awaitMail("ann", 2) // the second target
 }
 
 func fetchmailReadsBounces(t *testing.T, h *mailHost) {

@@ -82,3 +82,16 @@ func TestReportIsScheduledOnceAWeekAtNineAllYear(t *testing.T) {
 	}
 	require.Equal(t, 53, reports)
 }
+
+func TestEachCustomerGetsAReport(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
+	require.NoError(t, err)
+	now := time.Now()
+	for _, owner := range []customer{guest, {id: "8", email: "other@example.com"}} {
+		report, err := studio{client}.scheduleReport(t.Context(), owner, now)
+		require.NoError(t, err)
+		require.Equal(t, owner.email, report.Job.Recipient)
+	}
+}

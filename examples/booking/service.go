@@ -19,7 +19,7 @@ import (
 // studio is one tenant of the booking service. Its client comes from Client.ForTenant.
 type studio struct{ queue *notifyq.Client }
 
-type customer struct{ email, phone, device, zone, language string }
+type customer struct{ id, email, phone, device, zone, language string }
 
 type booking struct {
 	id       string
@@ -150,8 +150,8 @@ func (s studio) scheduleReport(ctx context.Context, owner customer, localNow tim
 		at = next(at, 9)
 	}
 	return s.queue.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: "report-" + at.Format(time.DateOnly), SendAt: at, Channel: notifyq.ChannelEmail, Recipient: owner.email,
-		Payload: []byte(`{"subject":"Your week","text":"Your report is ready."}`),
+		IdempotencyKey: "report-" + owner.id + "-" + at.Format(time.DateOnly), SendAt: at, Channel: notifyq.ChannelEmail,
+		Recipient: owner.email, Payload: []byte(`{"subject":"Your week","text":"Your report is ready."}`),
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-var guest = customer{email: "guest@example.com", phone: "+15550100", device: "device-1", zone: "Europe/Berlin", language: "de"}
+var guest = customer{id: "7", email: "guest@example.com", phone: "+15550100", device: "device-1", zone: "Europe/Berlin", language: "de"}
 
 // tour plays each scene with the test helpers, so that days pass in an instant. A real service calls Worker.Run instead.
 type tour struct {

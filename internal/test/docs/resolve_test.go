@@ -6,6 +6,9 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
+// accountsByTenant is indexed by tenant and user.
+type accountsByTenant map[string]map[string]resolvedAccount
+
 type resolvedAccount struct {
 	Addresses map[notifyq.Channel]string
 	Muted     map[string]bool
@@ -13,7 +16,7 @@ type resolvedAccount struct {
 }
 
 // The snippet of docs/guides/resolve.md.
-func _(cfg *notifyq.WorkerConfig, client *notifyq.Client, loadAccounts func(context.Context, []*notifyq.Target) (map[string]resolvedAccount, error)) {
+func _(cfg *notifyq.WorkerConfig, client *notifyq.Client, loadAccounts func(context.Context, []*notifyq.Target) (accountsByTenant, error)) {
 	cfg.Client = client
 	cfg.Resolve = func(ctx context.Context, targets []*notifyq.Target) error {
 		accounts, err := loadAccounts(ctx, targets) // your code: one query for all targets
@@ -21,7 +24,7 @@ func _(cfg *notifyq.WorkerConfig, client *notifyq.Client, loadAccounts func(cont
 			return err
 		}
 		for _, t := range targets {
-			switch a, found := accounts[t.User]; {
+			switch a, found := accounts[t.Tenant][t.User]; {
 			case !found:
 				t.Unreachable = notifyq.UnreachableErased
 			case a.Muted[t.Category] && !t.Essential:
