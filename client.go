@@ -133,7 +133,8 @@ type Client struct {
 	templates     *atomic.Pointer[sample.Source]                                       // for Reveal
 	directory     *atomic.Value                                                        // see core.Parts
 
-	unusedConversions *sync.Map // the keys of cfg.Recipients that a warning has named
+	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
+	warnedOfList      *atomic.Bool // see RecordReports
 	itemChecks        *itemChecks
 
 	notice *noticeChecks // see withNotice
@@ -194,7 +195,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.templates.Store(core.RecordOf(&cfg).Templates)
 	c.directory = new(atomic.Value)
 	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)])
-	c.unusedConversions = new(sync.Map)
+	c.unusedConversions, c.warnedOfList = new(sync.Map), new(atomic.Bool)
 	c.itemChecks = new(itemChecks)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()

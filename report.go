@@ -166,6 +166,10 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	if err != nil {
 		return total, databaseError("record reports", err)
 	}
+	if i := slices.IndexFunc(batch, func(r delivery.Report) bool { return r.Widened }); i >= 0 && !c.warnedOfList.Swap(true) {
+		c.log.Warn("operation.warning", "action", "record reports", "jobId", batch[i].JobID, "warning",
+			"A recipient left one of a vendor's lists, and is suppressed in all categories because the job has none. Give list mail a category.")
+	}
 	if total = countRecorded(batch); total.Settled > 0 || c.cfg.ReportEvents && total.Stored > 0 {
 		c.relays.wake(ctx)
 	}
@@ -215,6 +219,20 @@ func (c *Client) knownChannel(name Channel) Channel {
 		return name
 	}
 	return c.cfg.Channels[i]
+}
+
+func (c *Client) channelsInUse(ctx context.Context) ([]string, error) {
+	if c.broken != nil {
+		return nil, c.broken
+	}
+	names, err := c.store.ServedChannels(ctx, c.pool)
+	for _, channel := range slices.AppendSeq(slices.Clone(c.cfg.Channels), maps.Keys(c.cfg.Recipients)) {
+		names = append(names, string(channel))
+	}
+	if err != nil {
+		return names, databaseError("read channels", err)
+	}
+	return names, nil
 }
 
 func countRecorded(batch []delivery.Report) (total RecordedReports) {

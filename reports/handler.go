@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net/http"
 	"path"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -63,6 +64,9 @@ type handler struct {
 	log     *slog.Logger
 	onSkip  func(provider string, events int)
 	now     func() time.Time
+
+	channels []notifyq.Channel
+	served   map[string][]notifyq.Channel // by provider
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -137,19 +141,25 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 			reports, positions = append(reports, r), append(positions, i)
 		}
 	}
-	var recorded notifyq.RecordedReports
-	if len(reports) > 0 {
-		var err error
-		if recorded, err = h.client.RecordReports(ctx, reports); err != nil {
+	counts := result{Skipped: len(events) - len(reports)}
+	copies, incomplete := h.copies(ctx, provider, channel, reports)
+	for batch := range slices.Chunk(append(reports, copies...), notifyq.MaxReports) {
+		recorded, err := h.client.RecordReports(ctx, batch)
+		if err != nil {
 			if client, ok := h.client.(*notifyq.Client); ok && probe.TimedOut(ctx, err) && h.probe.Responds(ctx, client, probe.Timeout) {
 				return result{}, errTimedOut
 			}
 			return result{}, fmt.Errorf("record reports: %w", inRequest(err, positions))
 		}
+		counts.Stored += recorded.Stored
+		counts.Duplicates += recorded.Duplicates
+		counts.Skipped += recorded.Ignored
 	}
-	skipped := len(events) - len(reports) + recorded.Ignored
-	if skipped > 0 && h.onSkip != nil {
-		h.onSkip(provider, skipped)
+	if incomplete != nil { // the vendor's retry adds the remaining channels
+		return result{}, incomplete
 	}
-	return result{Stored: recorded.Stored, Duplicates: recorded.Duplicates, Skipped: skipped}, nil
+	if counts.Skipped > 0 && h.onSkip != nil {
+		h.onSkip(provider, counts.Skipped)
+	}
+	return counts, nil
 }

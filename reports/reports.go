@@ -45,6 +45,10 @@ type Config struct {
 	// Channels, if set, lists the valid channels of a generic report without a job ID, because a misspelled channel would
 	// suppress nothing.
 	Channels []notifyq.Channel
+	// ProviderChannels lists the channels that a vendor serves, as in {"twilio": {"TEXTS"}}. A report that names no message,
+	// such as a STOP reply, applies to those and to EMAIL or SMS. It also applies to that channel's subchannels that Channels,
+	// the client or a registered worker names, unless they are listed only for other vendors.
+	ProviderChannels map[string][]notifyq.Channel
 
 	// SESTopics are the ARNs of the SNS topics that may deliver Amazon SES events. The handler confirms their
 	// subscriptions automatically.
@@ -122,6 +126,9 @@ func New(cfg Config) (http.Handler, error) {
 		}
 		s.parsing = semaphore.NewWeighted(maxParsingBytes)
 		h.sources[p.name] = s
+	}
+	if err := h.setChannels(cfg); err != nil {
+		return nil, err
 	}
 	return h, nil
 }

@@ -13,5 +13,6 @@ func (n *Node) reportsHandler() (http.Handler, error) {
 	cfg := s.Reports
 	cfg.Client, cfg.URL, cfg.Transport = n.client, s.ReportsURL(), provider.Transport(s)
 	cfg.Channels, cfg.Logger, cfg.OnSkip = s.Channels, n.log, n.metrics.CountSkippedReports
+	cfg.ProviderChannels = s.VendorChannels()
 	return reports.New(cfg)
 }

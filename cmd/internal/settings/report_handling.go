@@ -2,6 +2,7 @@ package settings
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -41,5 +42,27 @@ func (s Settings) ReportChannels() (channels []notifyq.Channel) {
 	if len(r.TwilioTokens)+len(r.VonageSecrets) > 0 {
 		channels = append(channels, notifyq.ChannelSMS)
 	}
-	return channels
+	for _, served := range s.VendorChannels() {
+		channels = append(channels, served...)
+	}
+	slices.Sort(channels)
+	return slices.Compact(channels)
+}
+
+// VendorChannels returns the channels of each vendor whose reports are received.
+func (s Settings) VendorChannels() map[string][]notifyq.Channel {
+	r := &s.Reports
+	secrets := map[string][]string{
+		"ses": r.SESTopics, "resend": r.ResendSecrets, "sendgrid": r.SendGridKeys, "postmark": r.PostmarkTokens,
+		"mailgun": r.MailgunKeys, "twilio": r.TwilioTokens, "vonage": r.VonageSecrets,
+	}
+	served := map[string][]notifyq.Channel{}
+	for _, channel := range s.Channels {
+		for _, name := range s.ProvidersOf(channel) {
+			if vendor := KindOf(name); len(secrets[vendor]) > 0 && !slices.Contains(served[vendor], channel) {
+				served[vendor] = append(served[vendor], channel)
+			}
+		}
+	}
+	return served
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
 )
 
 func TestReportSecretFilesMayListSeveralValues(t *testing.T) {
@@ -34,4 +36,15 @@ func TestTwilioReportsRequireThePublicURL(t *testing.T) {
 	t.Parallel()
 	_, err := Load([]string{databaseEnv, "REPORTS_TWILIO_TOKEN=0123456789abcdef"}, Options{Role: RoleAPI})
 	require.ErrorContains(t, err, "PUBLIC_URL: is required")
+}
+
+func TestReportsCoverTheChannelsOfTheirVendor(t *testing.T) {
+	t.Parallel()
+	s, err := Load([]string{
+		databaseEnv, "REPORTS_TWILIO_TOKEN=0123456789abcdef", "PUBLIC_URL=https://shop.example", "CHANNELS=SMS,SMS.marketing,TEXTS",
+		"PROVIDER_SMS=vonage", "PROVIDER_SMS_MARKETING=twilio", "PROVIDER_TEXTS=vonage,backup_twilio",
+	}, Options{Role: RoleAPI})
+	require.NoError(t, err)
+	require.Equal(t, map[string][]notifyq.Channel{"twilio": {"SMS.marketing", "TEXTS"}}, s.VendorChannels())
+	require.Equal(t, s.Channels, s.ReportChannels())
 }

@@ -50,6 +50,8 @@ type Parts struct {
 	Collect func(ctx context.Context, warning string)
 	// ServedChannels returns the channels of the registered workers as of a second ago, or none after an error.
 	ServedChannels func(ctx context.Context) []string
+	// KnownChannels returns the channels of the client's configuration and, unless it fails, of the registered workers.
+	KnownChannels func(ctx context.Context) ([]string, error)
 }
 
 // Restorer replays events about stored users. The value in Parts.Directory implements it.

@@ -62,13 +62,13 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 func (r *Report) candidates(withID, inFlight []*store.SentMessage) []*store.SentMessage {
 	unique := len(r.ProviderID) >= uniqueIDBytes
 	jobs := slices.DeleteFunc(slices.Concat(withID, inFlight), func(m *store.SentMessage) bool {
-		return !r.allows(m.Tenant) || r.Channel != "" && r.Channel != m.Channel || !unique && r.contradicts(m)
+		return !r.allows(m.Tenant) || r.Channel != "" && !store.Covers(r.Channel, m.Channel) || !unique && r.contradicts(m)
 	})
 	if unique {
 		jobs = prefer(jobs, func(m *store.SentMessage) bool { return !m.InFlight })
 	}
 	jobs = prefer(jobs, func(m *store.SentMessage) bool { return strings.EqualFold(m.Provider, r.Provider) })
-	return prefer(jobs, r.isTo)
+	return prefer(prefer(jobs, r.isTo), func(m *store.SentMessage) bool { return m.Channel == r.Channel })
 }
 
 // prefer returns the jobs that pass test, or all of them if none does.

@@ -75,7 +75,7 @@ func (c Check) Task(db maintenance.Database, _ func()) maintenance.Task {
 func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 	reports := make([]Report, len(due.Reports))
 	for i, r := range due.Reports {
-		reports[i] = Report{Report: r, rematch: r.JobID == uuid.Nil, guessed: r.LikelyTenants, counted: r.Channel != ""}
+		reports[i] = Report{Report: r, rematch: r.JobID == uuid.Nil, guessed: r.LikelyTenants, arrivedOn: r.Channel, counted: r.Channel != ""}
 	}
 	var matched []Report
 	var abandoned []*Report

@@ -20,6 +20,7 @@ type Report struct {
 
 	Result  Result
 	Settled bool // it made its job SENT
+	Widened bool // it left one list, but suppressed all categories because its job has none
 
 	job       *store.ReportedJob // nil if unmatched
 	owner     *store.Owner       // nil if unmatched, unless retention has deleted its job
@@ -28,6 +29,7 @@ type Report struct {
 	purged    bool               // its tenant's purge has deleted what it is about, so it gets no row
 	named     bool               // it had a JobID, so it is about our own mail
 	guessed   []string           // LikelyTenants as they were stored
+	arrivedOn string             // Channel as it was stored
 	abandoned bool               // its rechecks have ended without a match
 	copy      bool               // it is about a cc or bcc
 	recheck   bool               // a worker may be able to match or settle it later

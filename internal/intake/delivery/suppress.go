@@ -39,7 +39,9 @@ func (b *batch) suppress(ctx context.Context) error {
 		if reason == "" {
 			continue
 		}
-		if entries = append(entries, r.suppressions(reason)...); r.rematch && r.Tenant == nil {
+		own := r.suppressions(reason)
+		r.Widened = r.Kind == unsubscribed && r.List != "" && len(own) > 0 && own[0].Category == ""
+		if entries = append(entries, own...); r.rematch && r.Tenant == nil {
 			superseded = append(superseded, r.onArrival().suppressions(reason)...)
 		}
 	}
@@ -96,7 +98,7 @@ func keepsFailing(history []store.Report) bool {
 // onArrival returns a rechecked report as it was before its job was found.
 func (r *Report) onArrival() *Report {
 	arrived := &Report{Report: r.Report}
-	arrived.LikelyTenants = r.guessed
+	arrived.LikelyTenants, arrived.Channel = r.guessed, cmp.Or(r.arrivedOn, r.Channel)
 	return arrived
 }
 

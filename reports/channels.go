@@ -1,0 +1,81 @@
+package reports
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// setChannels validates and copies the channels of cfg. The handler's sources must be complete.
+func (h *handler) setChannels(cfg Config) error {
+	h.channels, h.served = slices.Clone(cfg.Channels), map[string][]notifyq.Channel{}
+	check := core.Of(new(notifyq.Client)).CheckChannel
+	for provider, channels := range cfg.ProviderChannels {
+		if h.sources[provider].channel == "" {
+			return invalid("ProviderChannels", `must name only vendors that have a secret, such as "twilio"`)
+		}
+		for _, channel := range channels {
+			if err := check("ProviderChannels["+provider+"]", string(channel)); err != nil {
+				return err
+			}
+		}
+		h.served[provider] = slices.Clone(channels)
+	}
+	return nil
+}
+
+// copies repeats each report that names no message, such as a STOP reply, for the provider's channels other than home.
+// After an error, it returns the copies for the channels that it knows.
+func (h *handler) copies(ctx context.Context, provider string, home notifyq.Channel, reports []notifyq.Report) ([]notifyq.Report, error) {
+	if home == "" || !slices.ContainsFunc(reports, namesNoMessage) {
+		return nil, nil
+	}
+	channels, err := h.otherChannels(ctx, provider, home)
+	var copies []notifyq.Report
+	for _, r := range reports {
+		if !namesNoMessage(r) {
+			continue
+		}
+		for _, r.Channel = range channels {
+			copies = append(copies, r)
+		}
+	}
+	return copies, err
+}
+
+func namesNoMessage(r notifyq.Report) bool { return r.JobID == uuid.Nil && r.ProviderID == "" }
+
+// otherChannels returns the provider's listed channels, and the subchannels of home that no other provider lists.
+func (h *handler) otherChannels(ctx context.Context, provider string, home notifyq.Channel) (channels []notifyq.Channel, err error) {
+	channels = slices.Clone(h.channels)
+	if client, ok := h.client.(*notifyq.Client); ok {
+		var known []string
+		if known, err = core.Of(client).KnownChannels(ctx); err != nil {
+			err = fmt.Errorf("find subchannels: %w", err)
+		}
+		for _, name := range known {
+			channels = append(channels, notifyq.Channel(name))
+		}
+	}
+	channels = slices.DeleteFunc(channels, func(c notifyq.Channel) bool {
+		return !store.Covers(string(home), string(c)) || h.isListed(c)
+	})
+	channels = append(channels, h.served[provider]...)
+	slices.Sort(channels)
+	return slices.DeleteFunc(slices.Compact(channels), func(c notifyq.Channel) bool { return c == home }), err
+}
+
+func (h *handler) isListed(channel notifyq.Channel) bool {
+	for _, channels := range h.served {
+		if slices.Contains(channels, channel) {
+			return true
+		}
+	}
+	return false
+}
