@@ -133,6 +133,9 @@ func (c *checker) checkFile(f *file) {
 			return
 		}
 		c.addNotes(f, j.notes)
+		for _, source := range j.addressLists {
+			c.add(slog.LevelWarn, f.path, source+` can hold several addresses; write the member as an array, as in ["…"], to allow only one`)
+		}
 		switch {
 		case unsubscribe != "":
 			c.checkMessage(f, j, rendered)

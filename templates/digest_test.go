@@ -237,3 +237,17 @@ func TestATelegramListKeepsItsParseMode(t *testing.T) {
 	require.Equal(t, "a.&lt;\n<b>h</b>", got.Text)
 	require.JSONEq(t, `{"parse_mode":"HTML"}`, string(got.Telegram))
 }
+
+func TestDigestItemAddsNoMention(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/slack.tmpl", `<@U1> {{.Data.v}}`,
+		"digest/slack.tmpl", `«text:t»«json:{"slack":{"blocks":[{"type":"section","text":{"type":"mrkdwn","text":"{{range .Items}}{{.Text}} {{end}}"}}]}}»`)
+	sent := send(t, set, *digest("SLACK", payload("t", "", `{"v":"@here"}`), payload("t", "", `{"v":"b"}`)))
+	var found struct {
+		Slack struct {
+			Blocks []struct{ Text struct{ Text string } }
+		}
+	}
+	require.NoError(t, json.Unmarshal([]byte(sent), &found))
+	require.Equal(t, "<@U1> @\u2060here <@U1> b ", found.Slack.Blocks[0].Text.Text)
+}

@@ -2,6 +2,7 @@ package templates
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	htmltemplate "html/template"
@@ -124,6 +125,9 @@ type output struct {
 	stringStart              int
 	key                      string   // the latest member name
 	path                     []string // the names of the open objects and arrays
+
+	addresses []addressVariable // of the open string
+	err       error             // of a string that has ended
 }
 
 // An openList is the state at the start of a range.
@@ -163,6 +167,9 @@ func (o *output) Write(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+	if o.err != nil {
+		return 0, o.err
+	}
 	if *o.left -= len(o.text) - before; *o.left < 0 {
 		return 0, errTooLarge
 	}
@@ -181,6 +188,10 @@ func (o *output) literal(p []byte) {
 		case b == '\\':
 			o.afterBackslash = true
 		case b == '"' && o.inString:
+			if o.addresses != nil && o.decoded(o.stringStart) != "" {
+				o.err = cmp.Or(o.err, o.endAddresses())
+			}
+			o.addresses = nil
 			if o.inString, o.key = false, string(o.text[o.stringStart:]); o.placed < len(o.variables) {
 				o.place(o.decoded(o.stringStart))
 			}
@@ -230,11 +241,43 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	if kind != kindEscaped {
 		s = o.markup().escape(s)
 	}
+	trusted := kind == kindEscaped && !o.job.usedItems // a digest's items contain users' text
+	if inJSON && !trusted && o.markup() == slack && (o.key == "text" || o.key == "pretext") {
+		s = o.withoutMentions(s)
+	}
 	if inJSON && o.file.mail { // headers and addresses
 		s = oneLine(s)
 	}
-	o.append(s)
+	start := len(o.text)
+	if o.append(s); kind != kindEscaped && o.inAddresses() {
+		o.addresses = append(o.addresses, addressVariable{source, start, len(o.text)})
+	}
 	return nil
+}
+
+// wordJoiner is invisible.
+const wordJoiner = "\u2060"
+
+var (
+	linkOrMention = regexp.MustCompile(`<[^>]*>|https?://\S+|(?:\B|_)@[\pL\pN]`)
+	broadcast     = regexp.MustCompile(`^(?i:here|channel|everyone)(?:$|[^[:alnum:]])`)
+)
+
+// withoutMentions separates each @ from its name, because Slack turns a plain @here in a block into a mention.
+func (o *output) withoutMentions(s string) string {
+	if inURL, _ := o.inURL(); inURL {
+		return s
+	}
+	if bytes.HasSuffix(o.text, []byte("@")) && broadcast.MatchString(s) {
+		s = wordJoiner + s
+	}
+	return linkOrMention.ReplaceAllStringFunc(s, func(found string) string {
+		if found[0] == '<' || strings.HasPrefix(found, "http") {
+			return found
+		}
+		name := strings.LastIndexByte(found, '@') + 1
+		return found[:name] + wordJoiner + found[name:]
+	})
 }
 
 func (o *output) append(s string) {
@@ -302,7 +345,7 @@ func (o *output) endList() {
 	list := o.lists[len(o.lists)-1]
 	o.lists = o.lists[:len(o.lists)-1]
 	start := list.start
-	if list.itemRanges != o.job.itemRanges || o.part == "json" && (!o.inString || start < o.stringStart) {
+	if list.itemRanges != o.job.itemRanges || o.part == "json" && (!o.inString || start < o.stringStart) || o.inAddresses() {
 		return
 	}
 	whole := o.decoded(start)

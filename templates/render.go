@@ -71,6 +71,8 @@ type job struct {
 	dependencies []string // see dependOn
 
 	notes []note
+	// addressLists has the variables that held one address where they could hold several, for Check.
+	addressLists []string
 	// cutSubject makes scheduling refuse a sensitive message, of which nothing else is ever cut.
 	cutSubject *size.Excess
 	// The file that is running, and the HTML that its text may be derived from.

@@ -86,6 +86,11 @@ func TestUsersTextStaysText(t *testing.T) {
 			"chat", `«markup:slack»«json:{"slack":{"text":{{.Data.v}},"url":"{{.Data.v}}"}}»`, `https://a.example/?a&b"`,
 			`{"slack":{"text":"https://a.example/?a&amp;b\"","url":"https://a.example/?a&b%22"}}`,
 		},
+		{
+			"slack", `«json:{"slack":{"text":"{{.Data.v}}","value":"{{.Data.v}}"}}»`, "@here _@ops_ a@x.test https://x.test/@a",
+			`{"slack":{"text":"@\u2060here _@\u2060ops_ a@x.test https://x.test/@a","value":"@here _@ops_ a@x.test https://x.test/@a"}}`,
+		},
+		{"slack", `«json:{"slack":{"text":"@here @{{.Data.v}}"}}»`, "channel", `{"slack":{"text":"@here @\u2060channel"}}`},
 		{"telegram", `<b>{{.Data.v}}</b>`, `<a href="x">`, `{"text":"<b>&lt;a href=&quot;x&quot;&gt;</b>","telegram":{"parse_mode":"HTML"}}`},
 		{"teams", `«markup:markdown»**{{.Data.v}}**`, "[a](b)", `{"text":"**\\[a\\]\\(b\\)**"}`},
 		{

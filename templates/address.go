@@ -1,0 +1,97 @@
+package templates
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/addresslist"
+)
+
+// addressMembers are those whose string may hold several addresses. An element of an array holds only one.
+var addressMembers = []string{"cc", "bcc", "replyTo", "reply_to"}
+
+// An addressVariable is a variable in such a string, with its offsets in the output.
+type addressVariable struct {
+	source     string
+	start, end int
+}
+
+// An addressItem is the text between two separators that the template itself has printed.
+type addressItem struct {
+	text   string
+	shape  string // text, with variableByte for each byte of a variable
+	source string // of its last variable
+}
+
+const variableByte = "\x00"
+
+var nameQuoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// inAddresses reports whether the open JSON string is a list of email addresses.
+func (o *output) inAddresses() bool {
+	return o.inString && o.file.mail && len(o.path) == 1 && slices.Contains(addressMembers, o.key)
+}
+
+// endAddresses rewrites the open string so that no name or part of an address adds another address.
+func (o *output) endAddresses() error {
+	var texts []string
+	for _, item := range o.addressItems() {
+		text := item.withQuotedName()
+		several := len(slices.Collect(addresslist.Split(text))) > 1
+		switch whole := strings.Trim(item.shape, variableByte+" ") == ""; {
+		case item.source == "":
+		case whole && !several:
+			o.job.addressLists = append(o.job.addressLists, item.source)
+		case !whole && several:
+			return problem(item.source + " must not add another address to " + o.key)
+		}
+		texts = append(texts, text)
+	}
+	o.text = o.text[:o.stringStart]
+	o.append(strings.Join(texts, ""))
+	return nil
+}
+
+// addressItems splits the open string. Each separator is an item too.
+func (o *output) addressItems() []addressItem {
+	items, quoted, at := []addressItem{{}}, false, o.stringStart
+	decode := func(end int) (s string) {
+		_ = json.Unmarshal(slices.Concat([]byte(`"`), o.text[at:end], []byte(`"`)), &s) // the caller has checked the whole string
+		at = end
+		return s
+	}
+	for _, v := range append(o.addresses, addressVariable{start: len(o.text), end: len(o.text)}) {
+		for literal := decode(v.start); literal != ""; {
+			n := max(strings.IndexAny(literal+",", `",;`), 1)
+			piece := literal[:n]
+			literal, quoted = literal[n:], quoted != (piece == `"`)
+			if last := &items[len(items)-1]; quoted || piece != "," && piece != ";" {
+				last.text, last.shape = last.text+piece, last.shape+piece
+			} else {
+				items = append(items, addressItem{text: piece, shape: piece}, addressItem{})
+			}
+		}
+		if value, last := decode(v.end), &items[len(items)-1]; value != "" {
+			last.text, last.shape, last.source = last.text+value, last.shape+strings.Repeat(variableByte, len(value)), v.source
+		}
+	}
+	return items
+}
+
+// withQuotedName quotes the name in "Name <address>" if one of its variables could be read as more than a name.
+func (a addressItem) withQuotedName() string {
+	end := strings.LastIndexByte(a.shape, '<')
+	unsafe := false
+	for i := range max(end, 0) {
+		unsafe = unsafe || a.shape[i] == variableByte[0] && strings.IndexByte(`@"<\`, a.text[i]) >= 0
+	}
+	if !unsafe {
+		return a.text
+	}
+	name, shape := strings.TrimSpace(a.text[:end]), strings.TrimSpace(a.shape[:end])
+	if len(shape) > 1 && shape[0] == '"' && shape[len(shape)-1] == '"' {
+		name = name[1 : len(name)-1]
+	}
+	return `"` + nameQuoter.Replace(name) + `" ` + a.text[end:]
+}
