@@ -31,6 +31,7 @@ func (c *checker) check() {
 		c.checkProvider()
 		c.checkDelivery()
 		c.checkVendors()
+		c.checkProxy()
 		c.checkAllowed()
 		return
 	}
@@ -65,6 +66,7 @@ func (c *checker) check() {
 		c.checkProvider()
 		c.checkDelivery()
 		c.checkVendors()
+		c.checkProxy()
 		c.checkWebhook()
 		c.checkAllowed()
 		if s.RateLimitWindow != time.Hour && c.given["RATE_LIMIT_MAX"] == "" {

@@ -157,3 +157,14 @@ func TestChannelsWithoutAProviderAreUnchecked(t *testing.T) {
 		assert.Equal(t, want, s.Unchecked(environ), fields)
 	}
 }
+
+func TestIgnoredProxyGetsAWarning(t *testing.T) {
+	t.Parallel()
+	const proxy, twilio = "HTTPS_PROXY=http://proxy.example", viaTwilio + " CHANNELS=SMS"
+	for fields, warned := range map[string]bool{
+		proxy + twilio: true, strings.ToLower(proxy) + twilio: true, twilio: false, proxy: false, proxy + viaSMTP: false,
+		proxy + twilio + " NO_PROXY=*": false, proxy + twilio + " PROVIDER_PROXY_URL=http://proxy.example": false,
+	} {
+		assert.Equal(t, warned, strings.Contains(said(RoleWorker, fields), "HTTPS_PROXY is ignored"), fields)
+	}
+}

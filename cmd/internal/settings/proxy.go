@@ -1,10 +1,12 @@
 package settings
 
 import (
+	"cmp"
 	"errors"
 	"net/url"
 	"slices"
 
+	"github.com/notifyq/notifyq/cmd/internal/vendors"
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 )
 
@@ -17,6 +19,20 @@ func proxyRows(s *Settings) []setting {
 		row("PROVIDER_NO_PROXY", "", text(&s.NoProxy, "comma-separated host names or IPv4 addresses", hostsForm),
 			"hosts that providers reach without the proxy, including their subdomains"),
 	)
+}
+
+// checkProxy warns if vendors are called directly although the environment names a proxy. A gateway may be internal.
+func (c *checker) checkProxy() {
+	named := cmp.Or(c.given["HTTPS_PROXY"], c.given["https_proxy"]) != "" && cmp.Or(c.given["NO_PROXY"], c.given["no_proxy"]) != "*"
+	if !named || c.s.ProxyURL != "" {
+		return
+	}
+	for _, channel := range c.s.Channels {
+		if slices.ContainsFunc(c.s.ProvidersOf(channel), func(name string) bool { return vendors.Find(KindOf(name)) != nil }) {
+			c.s.Warnings = append(c.s.Warnings, "HTTPS_PROXY is ignored by providers; set PROVIDER_PROXY_URL")
+			return
+		}
+	}
 }
 
 func proxyURL(into *string) value {
