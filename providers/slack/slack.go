@@ -32,6 +32,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -59,7 +60,10 @@ type Config struct {
 func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "slack") }
 
 // Provider sends messages. It is safe for concurrent use.
-type Provider struct{ api *vendorapi.API }
+type Provider struct {
+	api     *vendorapi.API
+	webhook bool
+}
 
 var _ notifyq.Provider = (*Provider)(nil)
 
@@ -86,7 +90,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 	api.Build = cfg.request
-	return &Provider{api}, nil
+	return &Provider{api, cfg.WebhookURL != ""}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -104,7 +108,19 @@ func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
 // Deliver sends one message. See docs/providers/slack.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.DeliverMessage(ctx, d, members.Text)
+	receipt, err := p.api.DeliverMessage(ctx, d, members.Text)
+	if err == nil && p.webhook && isUser(d.Recipient) {
+		const warning = "the recipient is a user, but the message went to the webhook's channel, so use a Token instead"
+		receipt.Warning = strings.TrimSuffix(warning+"; "+receipt.Warning, "; ")
+	}
+	return receipt, err
+}
+
+var userID = lazyregexp.New(`^[UW][A-Z0-9]{8,}$`)
+
+// isUser requires a digit, so that it does not match a label such as WAREHOUSE.
+func isUser(recipient string) bool {
+	return userID.MatchString(recipient) && strings.ContainsAny(recipient, "0123456789")
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.

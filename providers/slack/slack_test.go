@@ -168,3 +168,18 @@ func TestWebhookRateLimitCoversAllRecipients(t *testing.T) {
 	require.ErrorContains(t, err, "429")
 	require.Equal(t, notifyq.ScopeProvider, notifyq.ScopeOf(err))
 }
+
+func TestWebhookWarnsOfAMessageForOneUser(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok")) }))
+	defer server.Close()
+	p, err := New(Config{WebhookURL: server.URL, URL: server.URL})
+	require.NoError(t, err)
+	for recipient, warned := range map[string]bool{"U024BE7LH": true, "W012A3CDE45": true, "C024BE7LH": false, "WAREHOUSE": false} {
+		d := notification("Hi")
+		d.Recipient = recipient
+		receipt, err := p.Deliver(t.Context(), d)
+		require.NoError(t, err)
+		require.Equal(t, warned, receipt.Warning != "", recipient)
+	}
+}

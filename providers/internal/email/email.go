@@ -56,6 +56,9 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 		m.addUnsubscribe(d.UnsubscribeURL)
 	}
 	m.deduplicate()
+	if len(m.Cc) > 0 && m.hasLink(d) { // a bcc is usually an archive
+		m.Warn("the cc readers got the recipient's unsubscribe link, so schedule one job for each reader")
+	}
 	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
 		m.Warn("html refers to a cid: image that is not among the attachments")
 	}

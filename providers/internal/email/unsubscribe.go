@@ -1,6 +1,11 @@
 package email
 
-import "strings"
+import (
+	"bytes"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+)
 
 // maxUnsubscribeBytes is the longest header value that Amazon SES accepts.
 const maxUnsubscribeBytes = 870
@@ -19,4 +24,10 @@ func (m *Message) addUnsubscribe(link string) {
 		m.Headers = map[string]string{}
 	}
 	m.Headers["List-Unsubscribe"], m.Headers["List-Unsubscribe-Post"] = value, "List-Unsubscribe=One-Click"
+}
+
+// hasLink reports whether the headers or the payload contain the recipient's unsubscribe link.
+func (m *Message) hasLink(d notifyq.Delivery) bool {
+	link := d.UnsubscribeURL
+	return link != "" && (strings.Contains(m.Headers["List-Unsubscribe"], link) || bytes.Contains(d.Payload, []byte(link)))
 }

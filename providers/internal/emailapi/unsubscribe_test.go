@@ -45,3 +45,17 @@ func TestBatchHasEachUnsubscribeLinkAndRepeatsExactly(t *testing.T) {
 		require.Equal(t, f.calls[0], f.calls[1])
 	}
 }
+
+func TestCcWithAnUnsubscribeLinkGetsAWarning(t *testing.T) {
+	t.Parallel()
+	for members, warned := range map[string]bool{
+		`"cc":"c@x.test",`: true, `"bcc":"c@x.test",`: false, `"cc":"ann@x.test",`: false,
+		`"cc":"c@x.test","headers":{"List-Unsubscribe":"<https://shop.test/own>"},`: false,
+	} {
+		d := delivery(members)
+		d.UnsubscribeURL = "https://shop.test/u/a"
+		receipt, err := open(t, "resend", new(fake)).Deliver(t.Context(), d)
+		require.NoError(t, err)
+		require.Equal(t, warned, receipt.Warning != "", members)
+	}
+}
