@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
@@ -414,7 +415,18 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		receipt.Warning = strings.TrimSuffix(j.Warning+"; "+receipt.Warning, "; ")
 	}
 	r := engineResult(ctx, receipt, err)
+	if j.Park && r.Class == engine.ClassTransient && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(j).Deduplicates {
+		r.Class = engine.ClassAmbiguous
+	}
+	if r.Unanswered {
+		r.KeyMayChange = errors.Is(err, declared.ErrKeyMayChange)
+		w.warnOfDefaultTimeout(ctx, j)
+	}
 	if !w.cfg.AutoSuppress {
+		if SuppressionOf(err) != "" || err == nil && receipt.Bounced != "" {
+			w.warnOnce(j, "A provider refused an address permanently, and later jobs will try it again. "+
+				"Set AUTO_SUPPRESS=true, or WorkerConfig.AutoSuppress, to suppress such addresses.")
+		}
 		return r
 	}
 	if reason := SuppressionOf(err); reason != "" {
@@ -425,6 +437,22 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		}
 	}
 	return r
+}
+
+// warnOfDefaultTimeout warns if an unanswered call has reached a timeout that neither the provider nor the application chose.
+func (w *Worker) warnOfDefaultTimeout(ctx context.Context, j *engine.Job) {
+	deadline, limited := ctx.Deadline()
+	if limited && time.Until(deadline) < time.Second && w.cfg.undeclaredTimeouts[providerKey{j.Channel, j.Provider()}] {
+		w.warnOnce(j, "A provider call timed out after the default of 10 s, so its retry may be a duplicate. "+
+			"Set ProviderConfig.Timeout. If the provider wraps another, forward the method DefaultTimeout.")
+	}
+}
+
+// warnOnce logs a warning the first time that it applies to a channel.
+func (w *Worker) warnOnce(j *engine.Job, warning string) {
+	if _, warned := w.warned.LoadOrStore([2]string{j.Channel, warning}, true); !warned {
+		w.log.Warn("operation.warning", "action", "deliver", "channel", j.Channel, "jobId", j.ID, "warning", warning)
+	}
 }
 
 // invalidSince returns when the vendor found the recipient invalid, or zero if its response did not include the time.

@@ -182,6 +182,8 @@ type WorkerConfig struct {
 	// Provider or a function, such as allowed senders or the table behind Route.ForTenant.
 	Settings []Setting
 
+	undeclaredTimeouts map[providerKey]bool // true if the provider has the worker's default timeout
+
 	byKey     map[providerKey]ProviderConfig
 	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
 	clock     *timing.Clock // nil except in tests
@@ -287,7 +289,11 @@ func (cfg *WorkerConfig) usesOutbox() bool { return cfg.RecordEvents || cfg.Tena
 
 func (cfg *WorkerConfig) applyProviderDefaults() {
 	cfg.Providers, cfg.byKey = maps.Clone(cfg.Providers), make(map[providerKey]ProviderConfig)
+	cfg.undeclaredTimeouts = make(map[providerKey]bool)
 	for channel, p := range cfg.Providers {
+		for _, m := range p.members() {
+			cfg.undeclaredTimeouts[providerKey{string(channel), m.Name}] = cmp.Or(m.Timeout, p.Timeout, declared.Timeout(m.Provider)) <= 0
+		}
 		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
 		if p.Deduplicates = p.deduplicates(); p.Route != nil {
 			p.Route = p.Route.withDefaults(p)

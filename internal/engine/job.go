@@ -177,6 +177,7 @@ type Result struct {
 	Scope              store.ScopeKind     // as the provider stated it, or breaker.ScopeMessage; 0: unknown
 	Throttled          bool                // the provider rate-limited the call
 	Unanswered         bool                // the request may have been sent, and no response came
+	KeyMayChange       bool                // a retry of an unanswered call may have another idempotency key
 	NotAccepted        bool                // the provider has certainly not accepted the job
 	OptOut             string              // the suppression reason, if the refusal may be an opt-out
 	Suppressions       []store.Suppression // to store with the outcome

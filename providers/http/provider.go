@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/internal/wire/traceparent"
@@ -81,7 +82,11 @@ func New(cfg Config) (*Provider, error) {
 
 // Deliver posts one notification. See the package documentation for how errors are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	return p.api.Deliver(ctx, d)
+	receipt, err := p.api.Deliver(ctx, d)
+	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status/100 == 5 && vendorapi.MayBeAccepted(refusal.Status) {
+		err = declared.Mark(err, declared.ErrKeyMayBeIgnored)
+	}
+	return receipt, err
 }
 
 // Check accepts any valid JSON payload. Otherwise it returns a *notifyq.InvalidError.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/declared"
 	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -68,6 +69,9 @@ func (c *Client) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []n
 		slices.SortStableFunc(entries, func(a, b entry) int { return strings.Compare(a.message.Key, b.message.Key) })
 		c.sendBatch(ctx, path, entries)
 	}
+	for i := range results {
+		results[i].Err = c.markIfBatching(results[i].Err)
+	}
 	return results
 }
 
@@ -124,6 +128,14 @@ func (c *Client) batchError(reply vendorapi.Reply, entries []entry) error {
 	all.Payload[len(all.Payload)-1] = ']'
 	_, err := c.classify(reply, all)
 	return withoutDeduplication(err, reply.Status)
+}
+
+// markIfBatching keeps the worker's bound on duplicates, because the retry may be part of another batch.
+func (c *Client) markIfBatching(err error) error {
+	if c.MaxBatch() > 1 && notifyq.IsAmbiguous(err) {
+		return declared.Mark(err, declared.ErrKeyMayChange)
+	}
+	return err
 }
 
 // withoutDeduplication makes err ambiguous if only an idempotency key made a retry safe. With batching, the retry may

@@ -70,7 +70,8 @@ func (c *Client) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 	if err != nil {
 		return notifyq.Receipt{}, err
 	}
-	return c.send(ctx, d, m)
+	receipt, err := c.send(ctx, d, m)
+	return receipt, c.markIfBatching(err)
 }
 
 func (c *Client) prepare(d notifyq.Delivery) (*email.Message, error) {
