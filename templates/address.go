@@ -55,7 +55,8 @@ func (o *output) endAddresses() error {
 
 // addressItems splits the open string. Each separator is an item too.
 func (o *output) addressItems() []addressItem {
-	items, quoted, at := []addressItem{{}}, false, o.stringStart
+	items := []addressItem{{}}
+	quoted, at := false, o.stringStart
 	decode := func(end int) (s string) {
 		_ = json.Unmarshal(slices.Concat([]byte(`"`), o.text[at:end], []byte(`"`)), &s) // the caller has checked the whole string
 		at = end
@@ -73,7 +74,9 @@ func (o *output) addressItems() []addressItem {
 			}
 		}
 		if value, last := decode(v.end), &items[len(items)-1]; value != "" {
-			last.text, last.shape, last.source = last.text+value, last.shape+strings.Repeat(variableByte, len(value)), v.source
+			last.text += value
+			last.shape += strings.Repeat(variableByte, len(value))
+			last.source = v.source
 		}
 	}
 	return items

@@ -249,7 +249,8 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		s = oneLine(s)
 	}
 	start := len(o.text)
-	if o.append(s); kind != kindEscaped && o.inAddresses() {
+	o.append(s)
+	if kind != kindEscaped && o.inAddresses() {
 		o.addresses = append(o.addresses, addressVariable{source, start, len(o.text)})
 	}
 	return nil
