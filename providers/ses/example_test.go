@@ -18,7 +18,7 @@ func Example() {
 	email, err := ses.New(ses.Config{
 		Region:           "eu-central-1",
 		From:             "Shop <no-reply@shop.example>", // a verified sender
-		ConfigurationSet: "shop",                         // optional: publishes delivery events
+		ConfigurationSet: "shop",                         // reports bounces, and mail that SES drops
 	})
 	if err != nil {
 		log.Fatal(err)
