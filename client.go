@@ -88,8 +88,9 @@ type ClientConfig struct {
 	// TopicDropped, and one for each suppression that it adds. It also enables TopicSuppressionRemoved.
 	ReportEvents bool
 
-	// RestoreEvents writes the events from which [Client.Replay] repeats opt-outs, erasures and purges: TopicSuppressionChanged,
-	// TopicPreferenceChanged, TopicRecipientErased and TopicTenantPurged. Set it on every client, and run a relay.
+	// RestoreEvents writes the events from which [Client.Replay] repeats opt-outs, removals, erasures and purges:
+	// TopicSuppressionChanged, TopicPreferenceChanged, TopicNoticeWithdrawn, TopicContactChanged, TopicRecipientErased and
+	// TopicTenantPurged. Set it on every client, and run a relay.
 	RestoreEvents bool
 	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
 	TenantWebhooks *TenantWebhooks

@@ -28,6 +28,8 @@ const (
 	TopicPreferenceChanged  = "preference.changed"
 	TopicRecipientErased    = "recipient.erased"
 	TopicTenantPurged       = "tenant.purged"
+	TopicNoticeWithdrawn    = "notice.withdrawn"
+	TopicContactChanged     = "contact.changed"
 )
 
 // ReplayParams holds the inputs of [Client.Replay]. At least one is required. Each is up to 256 MiB of UTF-8 text.
@@ -52,6 +54,7 @@ type ReplayCounts struct {
 type Replayed struct {
 	Sent, Cancelled, DeadLettered               ReplayCounts // jobs; a digest counts once
 	Suppressions, Preferences, Erasures, Purges ReplayCounts // events
+	Withdrawals, Contacts                       ReplayCounts // events about stored users' notices, and about their devices and addresses
 	// Ignored counts the records with nothing to apply, such as headers, failures and the application's own events.
 	Ignored int
 	// Unmatched and Failed have the IDs of up to 1,000 such jobs or events of each kind.
@@ -62,8 +65,8 @@ type Replayed struct {
 //
 // Jobs that were sent become SENT with [ReasonReported], whatever their status, and count as usage on the day they were sent.
 // A job that was dead-lettered with [ReasonAmbiguous] becomes a dead letter again.
-// Cancellations, opt-outs, preferences, erasures and purges are applied again; see ClientConfig.RestoreEvents. Stored users are
-// changed only if the client was passed to package users.
+// Cancellations, opt-outs, preferences, retractions, removals of devices and addresses, erasures and purges are applied again;
+// see ClientConfig.RestoreEvents. Stored users are changed only if the client was passed to package users.
 //
 // Records may be repeated, unordered or older than the backup. Pass all events in one call, so that an opt-in can outrank an older
 // opt-out. Invalid input changes nothing. The work takes many transactions, and the call is safe to repeat. A tenant-scoped
@@ -91,7 +94,7 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 	})
 	quiet, _ := c.WithWarnings(ctx) // an erasure's warnings name users
 	// Erasures and purges come last, because they delete what the others need or add.
-	for _, step := range []func(context.Context) error{r.jobs, r.preferences, r.suppressions, r.erasures, r.purges} {
+	for _, step := range []func(context.Context) error{r.jobs, r.withdrawals, r.preferences, r.suppressions, r.contacts, r.erasures, r.purges} {
 		if err == nil {
 			err = step(quiet)
 		}
@@ -550,6 +553,95 @@ func (r *replay) unsuppress(ctx context.Context, q store.Querier, s store.Suppre
 		}
 	}
 	return n, err
+}
+
+func (r *replay) withdrawals(ctx context.Context) error {
+	events := r.ofType(journal.NoticeWithdrawn)
+	if len(events) == 0 {
+		return nil
+	}
+	keys := map[uuid.UUID]string{}
+	for _, e := range events {
+		w, _ := r.secret.ReadWithdrawal(e)
+		for _, ref := range w.Refs {
+			keys[ref] = ""
+		}
+	}
+	err := r.c.inTx(ctx, func(q store.Querier) error {
+		return r.c.store.EachNoticeKey(ctx, q, func(key string) {
+			ref := store.MarkRef(key)
+			if _, wanted := keys[ref]; wanted {
+				keys[ref] = key
+			}
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return r.each(ctx, &r.Withdrawals, events, func(ctx context.Context, e *journal.Event) (bool, error) {
+		w, ok := r.secret.ReadWithdrawal(e)
+		purge, err := r.c.store.Purge(ctx, r.c.pool, e.Tenant)
+		switch {
+		case !ok:
+			return false, errOtherKey
+		case err != nil || purge.Running() || purge.StartedAt.After(e.At): // a purged tenant must get no new rows
+			return false, err
+		case r.users == nil:
+			return false, errNoUsers
+		}
+		return r.users.ReplayWithdrawal(ctx, e, w, keys)
+	})
+}
+
+// contacts only removes, because an event has no address to add. It follows the suppressions, so that a user keeps the opt-outs
+// of a removed address.
+func (r *replay) contacts(ctx context.Context) error {
+	events := r.ofType(journal.ContactChanged)
+	if len(events) == 0 {
+		return nil
+	}
+	found := map[string][]store.Contact{}
+	for _, e := range events {
+		found[e.AddressHashes[0]] = nil
+	}
+	err := r.c.inTx(ctx, func(q store.Querier) error {
+		return r.c.store.EachContact(ctx, q, func(k store.Contact) {
+			hash := r.secret.Pseudonym(store.NameContact, k.Canonical)
+			if others, wanted := found[hash]; wanted {
+				found[hash] = append(others, k)
+			}
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return r.each(ctx, &r.Contacts, events, func(ctx context.Context, e *journal.Event) (changed bool, err error) {
+		for _, k := range found[e.AddressHashes[0]] {
+			if !r.removes(e, k) {
+				continue
+			} else if r.users == nil {
+				return false, errNoUsers
+			}
+			removed, err := r.users.ReplayRemoval(ctx, k, e.At)
+			if err != nil {
+				return false, err
+			}
+			changed = changed || removed
+		}
+		return changed, nil
+	})
+}
+
+// removes reports whether e ends a contact with its hash. Registering a device takes it from everybody else.
+func (r *replay) removes(e *journal.Event, k store.Contact) bool {
+	same := k.Channel == e.Channel && r.secret.Pseudonym(store.NameProfile, k.Ref) == e.ProfileHash
+	switch {
+	case k.Tenant != e.Tenant || k.Device != e.Device:
+		return false
+	case k.Device:
+		return journal.Family(k.Channel) == journal.Family(e.Channel) && (e.Removed || !same)
+	}
+	return same && e.Removed
 }
 
 func (r *replay) erasures(ctx context.Context) error {

@@ -384,6 +384,8 @@ func (a *apiHandler) documentWebhooks() {
 	for topic, summary := range map[string]string{
 		notifyq.TopicSuppressionChanged: "An opt-out or a manual suppression was added or removed", notifyq.TopicTenantPurged: "A purge started",
 		notifyq.TopicPreferenceChanged: "A stored user's preference changed", notifyq.TopicRecipientErased: "An address or a user was erased",
+		notifyq.TopicNoticeWithdrawn: "Notices were retracted, or their scheduled inbox items were removed",
+		notifyq.TopicContactChanged:  "A stored user's device or address was added or removed",
 	} {
 		add(topic, summary, a.schemaOf(api.RestoreWebhook{}))
 		webhooks[topic].Post.Description = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."

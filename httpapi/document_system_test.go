@@ -107,6 +107,9 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 	}
 	_, err = people.ForTenant("acme").SetPreferences(ctx, "ann", users.Preference{Category: "news", Channel: notifyq.ChannelEmail})
 	require.NoError(t, err)
+	require.NoError(t, people.ForTenant("acme").AddDevice(ctx, "ann", users.Device{Channel: notifyq.ChannelPush, Token: "phone"}))
+	_, err = people.ForTenant("acme").Retract(ctx, users.Retraction{Key: "comment"})
+	require.NoError(t, err)
 	_, err = people.ForTenant("acme").Erase(ctx, "ann", notifyq.Operation{})
 	require.NoError(t, err)
 	_, err = client.PurgeTenant(ctx, "gone", notifyq.Operation{})
@@ -123,7 +126,10 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	operator, tenant := &inbox{bodies: map[string][]string{}}, &inbox{bodies: map[string][]string{}}
 	s.causeEveryEvent(t, operator, tenant)
 	shared := slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return topic == notifyq.TopicWebhookTest })
-	private := []string{notifyq.TopicSuppressionChanged, notifyq.TopicPreferenceChanged, notifyq.TopicRecipientErased, notifyq.TopicTenantPurged}
+	private := []string{
+		notifyq.TopicSuppressionChanged, notifyq.TopicPreferenceChanged, notifyq.TopicRecipientErased, notifyq.TopicTenantPurged,
+		notifyq.TopicNoticeWithdrawn, notifyq.TopicContactChanged,
+	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return slices.Contains(private, topic) })
 	defer func() { require.ElementsMatch(t, topics, slices.Collect(maps.Keys(tenant.await(t, topics...)))) }()
 	for _, received := range []map[string][]string{operator.await(t, shared...), tenant.await(t, topics...)} {

@@ -54,8 +54,8 @@ func replayHistory(ctx context.Context, c *call) (reply, error) {
 	return reply{body: api.ReplayedHistory{
 		Sent: api.ReplayCounts(r.Sent), Cancelled: api.ReplayCounts(r.Cancelled), Suppressions: api.ReplayCounts(r.Suppressions),
 		Preferences: api.ReplayCounts(r.Preferences), Erasures: api.ReplayCounts(r.Erasures), Purges: api.ReplayCounts(r.Purges),
-		DeadLettered: api.ReplayCounts(r.DeadLettered),
-		Ignored:      r.Ignored, Unmatched: uuid.UUIDs(r.Unmatched).Strings(), Failed: uuid.UUIDs(r.Failed).Strings(),
+		DeadLettered: api.ReplayCounts(r.DeadLettered), Withdrawals: api.ReplayCounts(r.Withdrawals), Contacts: api.ReplayCounts(r.Contacts),
+		Ignored: r.Ignored, Unmatched: uuid.UUIDs(r.Unmatched).Strings(), Failed: uuid.UUIDs(r.Failed).Strings(),
 	}}, err
 }
 
@@ -67,9 +67,9 @@ func (c *call) mayReplay() error {
 	}
 	for i := range h.Events {
 		switch e := &h.Events[i]; {
-		case e.ProfileHash != "" && !c.changesUsers:
+		case e.AboutUsers() && !c.changesUsers:
 			return forbidden(codeMissingScope, "Events about stored users require the users scope.")
-		case (e.Type == journal.TenantPurged || e.ProfileHash != "" && e.Tenant != "") && !c.actsForTenants:
+		case (e.Type == journal.TenantPurged || e.AboutUsers() && e.Tenant != "") && !c.actsForTenants:
 			return forbidden(codeMissingScope, "Purges, and events about a tenant's stored users, require the tenants scope.")
 		}
 	}

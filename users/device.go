@@ -119,12 +119,14 @@ with old as materialized (
      where c.device and c.removed_at is null order by ` + isDeadSQL + `, c.registered_at desc offset $3
 )
 update @user_contacts c set removed_at = statement_timestamp(), subscription = null from old
- where c.tenant = $1 and c.ref = $2::uuid and c.channel = any(array[old.channel]) and c.canonical = any(array[old.canonical])`
+ where c.tenant = $1 and c.ref = $2::uuid and c.channel = any(array[old.channel]) and c.canonical = any(array[old.canonical])
+returning c.channel, c.canonical`
 
-	removeDeviceSQL = `
+	removeContactSQL = `
 update @user_contacts c set removed_at = statement_timestamp(), subscription = null
- where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and ` + isDeviceSQL + `
-returning true`
+ where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and ` + isDeviceSQL
+	removeDeviceSQL     = removeContactSQL + ` and c.removed_at is null returning true`
+	removePastDeviceSQL = removeContactSQL + ` returning true`
 )
 
 // AddDevice registers a device for an existing user, and may be called whenever the app starts. A user has up to 20 devices,
@@ -159,7 +161,16 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 		if err := c.exec(ctx, q, addContactsSQL, row.args(c.tenant, true)...); err != nil {
 			return err
 		}
-		if err := c.exec(ctx, q, dropOldestDevicesSQL, c.tenant, ref, maxDevices); err != nil {
+		changes := []contactChange{deviceChange(device, ref)}
+		var old contact
+		err = c.query(ctx, q, dropOldestDevicesSQL, []any{c.tenant, ref, maxDevices}, []any{&old.channel, &old.canonical}, func() error {
+			changes = append(changes, deviceChange(old, ""))
+			return nil
+		})
+		if err == nil {
+			err = c.writeContactEvents(ctx, q, changes...)
+		}
+		if err != nil {
 			return err
 		}
 		return c.exec(ctx, q, forgetContactsSQL, c.tenant, true, []string{ref}, maxPastContacts)
@@ -264,9 +275,15 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 	}
 	return c.write(ctx, "remove device", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
-		var found bool
+		args, found := []any{c.tenant, ref.String(), string(d.Channel), device.canonical}, false
 		if err == nil {
-			err = c.query(ctx, q, removeDeviceSQL, []any{c.tenant, ref.String(), string(d.Channel), device.canonical}, []any{&found}, nil)
+			err = c.query(ctx, q, removeDeviceSQL, args, []any{&found}, nil)
+		}
+		if err == nil && found {
+			return c.writeContactEvents(ctx, q, deviceChange(device, ""))
+		}
+		if err == nil { // a past device has no event, because it may now be another user's
+			err = c.query(ctx, q, removePastDeviceSQL, args, []any{&found}, nil)
 		}
 		if err == nil && !found {
 			return notifyq.ErrNotFound

@@ -2,14 +2,17 @@ package users
 
 import (
 	"context"
+	"encoding/hex"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
+	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
@@ -68,4 +71,129 @@ func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.E
 func (d directory) ReplayErasure(ctx context.Context, tenant, id string, by store.By) error {
 	_, err := d.ForTenant(tenant).Erase(ctx, id, notifyq.Operation(by))
 	return err
+}
+
+// A contactChange says that a user has gained or lost an address, or that a device token has a new owner or none.
+type contactChange struct {
+	contact
+	ref     string // empty for a removed device
+	removed bool
+}
+
+// writeContactEvents must follow the changes, so that a replay finds the registrations that they ended older than the events.
+func (c *Client) writeContactEvents(ctx context.Context, q store.Querier, changes ...contactChange) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
+		for _, change := range changes {
+			e := journal.Event{
+				Type: journal.ContactChanged, Tenant: c.tenant, Channel: string(change.channel), Device: change.device, Removed: change.removed,
+				AddressHashes: []string{k.Pseudonym(store.NameContact, change.canonical)},
+			}
+			if change.ref != "" {
+				e.ProfileHash = k.Pseudonym(store.NameProfile, change.ref)
+			}
+			events = append(events, e)
+		}
+		return events
+	})
+}
+
+func deviceChange(device contact, owner string) contactChange {
+	device.device = true
+	return contactChange{contact: device, ref: owner, removed: owner == ""}
+}
+
+const replayRemovalSQL = `
+update @user_contacts c set removed_at = $5::timestamptz, subscription = null
+ where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and c.removed_at is null and c.registered_at < $5::timestamptz
+returning true`
+
+// ReplayRemoval implements core.Restorer.
+func (d directory) ReplayRemoval(ctx context.Context, k store.Contact, at time.Time) (changed bool, err error) {
+	c := d.ForTenant(k.Tenant)
+	err = c.atomically(ctx, "replay", func(q store.Querier) error {
+		changed = false
+		err := c.query(ctx, q, replayRemovalSQL, []any{c.tenant, k.Ref, k.Channel, k.Canonical, at}, []any{&changed}, nil)
+		if err != nil || !changed || k.Device {
+			return err
+		}
+		return c.core.Store.KeepOptOuts(ctx, q, []string{k.Canonical}, c.tenant)
+	})
+	return changed, err
+}
+
+// In these statements, $4 is the event's time. $5 is the hash of its group, or empty for all groups.
+const (
+	groupHashSQL = `coalesce($5::text in ('', left(encode(sha256(convert_to(group_name, 'UTF8')), 'hex'), 32)), true)`
+	// A scheduled item's created_at is its due time, and release 0.5.0 did not record when it stored one.
+	olderNoticeSQL = `coalesce(n.stored_at < $4::timestamptz, n.scheduled_content is not null or n.created_at < $4::timestamptz)`
+
+	// $3 is the event's DueFrom, or empty for a retraction.
+	replayWithdrawalSQL = `
+with found as materialized (
+    select n.tenant, n.ref, n.key, n.due_at, ` + olderNoticeSQL + ` and ` + groupHashSQL + ` as named,
+           case when $3::text = '' then n.retracted_at is null
+                else n.created_at >= nullif($3::text, '')::timestamptz and coalesce(n.content, n.scheduled_content) is not null end as remains,
+           case when $3::text = '' then $4::timestamptz end as at, ` + groupHashSQL + ` as in_group` + ofKeySQL + ` for update
+), cleared as (
+    update @user_notices n set content = null, scheduled_content = null, retracted_at = f.at
+      from (select * from found where found.named and found.remains offset 0) f
+     where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key
+)
+select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named) and bool_or(in_group), false),
+       greatest(max(due_at) filter (where named), $4::timestamptz)
+  from found`
+
+	olderJobsOfKeySQL = jobsOfKeySQL + ` and j.created_at < $4::timestamptz and ` + groupHashSQL
+	addNewMarksSQL    = addMarksSQL + ` returning true`
+)
+
+// ReplayWithdrawal implements core.Restorer.
+func (d directory) ReplayWithdrawal(ctx context.Context, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (changed bool, err error) {
+	c := d.ForTenant(e.Tenant)
+	var group, dueFrom string
+	if e.GroupHash != "" {
+		group = hex.EncodeToString(w.Scope[:])
+	}
+	if !e.DueFrom.IsZero() {
+		dueFrom = e.DueFrom.Format(time.RFC3339Nano)
+	}
+	err = c.atomically(ctx, "replay", func(q store.Querier) error {
+		changed = false
+		var marks columns
+		for _, ref := range w.Refs {
+			var cleared, cancelled, reused bool
+			var err error
+			due := pgtype.Timestamptz{Time: e.At}
+			if key := keys[ref]; key != "" {
+				err = c.query(ctx, q, replayWithdrawalSQL, []any{c.tenant, key, dueFrom, e.At, group}, []any{&cleared, &reused, &due}, nil)
+				if err == nil && dueFrom == "" {
+					cancelled, err = c.cancelOlderJobs(ctx, q, key, e.At, group)
+				}
+			}
+			if err != nil {
+				return err
+			}
+			changed = changed || cleared || cancelled
+			if dueFrom == "" && !reused && time.Since(due.Time) < c.cfg.Retention {
+				addHashedMark(&marks, ref, w.Scope, due.Time)
+			}
+		}
+		if marks == nil {
+			return nil
+		}
+		return c.query(ctx, q, addNewMarksSQL, marks.args(c.tenant), []any{&changed}, nil)
+	})
+	return changed, err
+}
+
+func (c *Client) cancelOlderJobs(ctx context.Context, q store.Querier, key string, at time.Time, group string) (changed bool, err error) {
+	var done Retracted
+	jobs, err := c.cancelJobs(ctx, q, &done, olderJobsOfKeySQL, c.tenant, key, wire.NoticeInfix, at, group)
+	if err == nil && done.InFlight > 0 {
+		err = c.core.Store.EndLostClaims(ctx, q, jobs)
+	}
+	return done.Cancelled > 0, err
 }

@@ -24,10 +24,17 @@ type counts = notifyq.ReplayCounts
 // newRestorable returns an app of the tenant "shop" that writes all events.
 func newRestorable(t *testing.T) (a *app, root *notifyq.Client) {
 	t.Helper()
-	a = newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
+	a, _, root = newRestorableTenants(t, users.Via{Channel: email}, users.Via{Channel: push})
+	return a, root
+}
+
+// newRestorableTenants is newRestorable with a second tenant, and with the given channels.
+func newRestorableTenants(t *testing.T, via ...users.Via) (shop, rival *app, root *notifyq.Client) {
+	t.Helper()
+	a := newApp(t, via...)
 	core.Of(a.queue).Store.RestoreEvents, a.worker.RequestEvents = true, true
 	require.NoError(t, core.Of(a.queue).Store.SetRecordEvents(t.Context(), a.pool, true))
-	return a.tenant("shop"), a.queue
+	return a.tenant("shop"), a.tenant("rival"), a.queue
 }
 
 // backUp returns a function that restores the present rows.
@@ -68,6 +75,7 @@ func replayTwice(t *testing.T, root *notifyq.Client, events string) notifyq.Repl
 	r, err := root.Replay(t.Context(), notifyq.ReplayParams{Events: strings.NewReader(events), Operation: op})
 	require.NoError(t, err)
 	require.Zero(t, r.Sent.Applied+r.Cancelled.Applied+r.DeadLettered.Applied+r.Suppressions.Applied+r.Preferences.Applied+r.Erasures.Applied+r.Purges.Applied, "%+v", r)
+	require.Zero(t, r.Withdrawals.Applied+r.Contacts.Applied, "%+v", r)
 	return first
 }
 
@@ -369,4 +377,129 @@ func TestReplayOfOlderEventsStoresNoErasedName(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, tables, "backup %d", i)
 	}
+}
+
+// newRestorableInbox has two users, and a category with inbox items and mail.
+func newRestorableInbox(t *testing.T) (a, rival *app, root *notifyq.Client) {
+	t.Helper()
+	a, rival, root = newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	a.put(person("ann", "ann@x.test"), person("bob", "bob@x.test"))
+	return a, rival, root
+}
+
+// keysWithItems lists the notices that have a visible or scheduled item, once for each user.
+func (a *app) keysWithItems() (keys []string) {
+	sql := "select array(select key from " + a.db.Schema + ".user_notices where coalesce(content, scheduled_content) is not null order by key)"
+	require.NoError(a.t, a.pool.QueryRow(a.t.Context(), sql).Scan(&keys))
+	return keys
+}
+
+func groupNews(key, group string, delay time.Duration, to ...string) users.Notice {
+	n := news(key, to...)
+	if n.Group = group; delay > 0 {
+		n.SendAt = time.Now().Add(delay)
+	}
+	return n
+}
+
+func TestReplayKeepsRetractedNoticesGone(t *testing.T) {
+	t.Parallel()
+	a, rival, root := newRestorableInbox(t)
+	a.worker.RequestEvents = false
+	rival.put(person("cy", "cy@x.test"))
+	rival.notify(news("by-key", "cy"))
+	a.notify(news("by-key", "ann"))
+	a.notify(groupNews("by-group", "spam-thread", 0, "ann"))
+	a.notify(groupNews("by-group", "other", 0, "bob"))
+	a.notify(groupNews("scheduled", "spam-thread", time.Hour, "ann"))
+	restore := a.backUp()
+	a.notify(groupNews("after-backup", "spam-thread", 0, "ann"))
+	for _, r := range []users.Retraction{{Key: "by-key"}, {Group: "spam-thread"}, {Key: "never-sent"}, {Key: "reused"}} {
+		_, err := a.Retract(t.Context(), r)
+		require.NoError(t, err)
+	}
+	events := a.received()
+	require.NotRegexp(t, "by-|spam|never|"+strings.ReplaceAll(store.MarkRef("by-key").String(), "-", ""), events)
+
+	restore()
+	a.notify(groupNews("newer", "spam-thread", 0, "ann"))
+	a.notify(groupNews("reused", "", time.Hour, "ann"))
+	require.Equal(t, counts{Applied: 3, Unchanged: 1}, replayTwice(t, root, events).Withdrawals)
+	require.Equal(t, []string{"by-group", "by-key", "newer", "reused"}, a.keysWithItems())
+	for _, n := range []users.Notice{news("by-key", "bob"), news("never-sent", "bob"), groupNews("after-backup", "spam-thread", 0, "ann")} {
+		require.True(t, a.notify(n).Retracted, n.Key)
+	}
+	require.False(t, a.notify(news("reused", "bob")).Retracted)
+	require.ElementsMatch(t, []string{
+		"ann@x.test [newer]", "ann@x.test [reused]", "bob@x.test [by-group]", "bob@x.test [reused]", "cy@x.test [by-key]",
+	}, a.run(2*time.Hour))
+
+	_, elsewhere := newRestorable(t)
+	require.Equal(t, counts{Failed: 4}, replayTwice(t, elsewhere, events).Withdrawals, "another key")
+}
+
+func TestReplayKeepsCancelledItemsGone(t *testing.T) {
+	t.Parallel()
+	a, _, root := newRestorableInbox(t)
+	a.notify(groupNews("shown", "sale", 0, "ann"))
+	a.notify(groupNews("cancelled", "sale", time.Hour, "ann", "bob"))
+	a.notify(groupNews("replaced", "booking", time.Hour, "ann"))
+	restore := a.backUp()
+	_, err := a.queue.Group("sale").Cancel(t.Context(), op)
+	require.NoError(t, err)
+	moved := groupNews("moved", "booking", 2*time.Hour, "ann")
+	moved.Replace = true
+	a.notify(moved)
+	events := a.received()
+
+	restore()
+	a.notify(groupNews("newer", "sale", 2*time.Hour, "ann"))
+	require.Equal(t, counts{Applied: 2}, replayTwice(t, root, events).Withdrawals)
+	require.Equal(t, []string{"newer", "shown"}, a.keysWithItems())
+}
+
+func TestReplayKeepsRemovedContactsGone(t *testing.T) {
+	t.Parallel()
+	a, rival, root := newRestorableTenants(t, users.Via{Channel: email}, users.Via{Channel: push})
+	a.put(person("ann", "ann-old@x.test"), person("bob", "bob@x.test"), person("cy", "shared@x.test"), person("di", "shared@x.test"))
+	for _, token := range []string{"tok-out", "tok-moved", "tok-lent", "tok-back", "tok-newer", "tok-passed"} {
+		a.addDevice("ann", token)
+	}
+	a.addDevice("ann", "tok-bobs")
+	a.addDevice("bob", "tok-bobs")
+	rival.put(person("ann"))
+	rival.addDevice("ann", "tok-out")
+	restore := a.backUp()
+	signOut := func(id, token string) {
+		require.NoError(t, a.RemoveDevice(t.Context(), id, users.Device{Channel: push, Token: token}))
+	}
+	for _, token := range []string{"tok-out", "tok-back", "tok-newer", "tok-bobs"} {
+		signOut("ann", token)
+	}
+	a.put(person("new"), person("ann", "ann-new@x.test"), person("bob"), person("cy"))
+	require.NoError(t, a.AddDevice(t.Context(), "new", users.Device{Channel: push + ".ios", Token: "tok-moved"}))
+	a.addDevice("bob", "tok-passed")
+	signOut("bob", "tok-passed")
+	a.addDevice("bob", "tok-lent")
+	a.addDevice("ann", "tok-lent")
+	a.addDevice("ann", "tok-back")
+	a.put(person("bob", "bob@x.test"))
+	events := a.received()
+	require.NotRegexp(t, "tok-|x.test", events)
+
+	restore()
+	a.addDevice("ann", "tok-newer")
+	a.notify(news("n", "ann", "bob", "cy", "di"))
+	require.Equal(t, 5, replayTwice(t, root, events).Contacts.Applied)
+	require.ElementsMatch(t, []string{
+		"bob@x.test [n]", "shared@x.test [n]", "tok-back [n]", "tok-bobs [n]", "tok-lent [n]", "tok-newer [n]",
+	}, a.run(0))
+	require.Equal(t, []string{"tok-out"}, rival.tokens("ann"))
+}
+
+func TestRemovalsWriteNoEventsByDefault(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	a.write(a.Client)
+	require.Zero(t, a.count("outbox_events where topic in ('notice.withdrawn', 'contact.changed')"))
 }

@@ -3,7 +3,6 @@ package users
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"time"
 
@@ -92,7 +91,7 @@ select key, count(*), count(*) filter (where item), count(*) filter (where retra
 	// $3 is wire.NoticeInfix. What follows it in a job's key is ASCII, and does not contain it again.
 	jobsOfKeySQL = `
 select j.id, j.fallback_for is not null
-  from (select j.id, j.fallback_for, j.idempotency_key from @notifications j
+  from (select j.id, j.fallback_for, j.idempotency_key, j.group_name, j.created_at from @notifications j
          where j.idempotency_key > $2::text || $3::text and j.idempotency_key < $2::text || $3::text || '~' and j.tenant = $1
          order by j.idempotency_key offset 0) j
  where strpos(substr(j.idempotency_key, length($2::text || $3::text)), $3::text) = 0`
@@ -131,11 +130,13 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 	}
 	var marks columns
 	var key string
+	var keys []string
 	var notices, items, cleared, changed int
 	var due pgtype.Timestamptz
 	err = c.query(ctx, q, clearSQL, []any{c.tenant, name}, []any{&key, &notices, &items, &cleared, &due}, func() error {
 		done.Notices, done.Items, changed = done.Notices+notices, done.Items+items, changed+cleared
 		addMark(&marks, key, r.Group, due.Time)
+		keys = append(keys, key)
 		return nil
 	})
 	if err != nil {
@@ -143,12 +144,16 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 	}
 	if done.Notices == 0 && r.Key != "" {
 		addMark(&marks, r.Key, "", now)
+		keys = append(keys, r.Key)
 	}
 	if done.Notices > 0 || r.Key != "" {
 		err = c.exec(ctx, q, addMarksSQL, marks.args(c.tenant)...)
 	}
 	if err == nil {
-		err = c.cancelJobs(ctx, q, jobsSQL, name, &done)
+		_, err = c.cancelJobs(ctx, q, &done, jobsSQL, c.tenant, name, wire.NoticeInfix)
+	}
+	if err == nil {
+		err = c.core.Store.WriteWithdrawal(ctx, q, c.tenant, r.Group, keys, time.Time{})
 	}
 	if err == nil && changed > 0 {
 		err = c.core.Store.AuditRetraction(ctx, q, store.GroupKey{Tenant: c.tenant, Name: r.Group}, changed, core.ActorOf(ctx))
@@ -180,25 +185,27 @@ select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
  cross join lateral (select j.id || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids from @notifications j where j.id = x.id offset 0) j
  cross join lateral (select q.id from @notification_queue q where q.id = any(j.ids) offset 0) q`
 
-func (c *Client) cancelJobs(ctx context.Context, q store.Querier, jobsSQL, name string, done *Retracted) error {
+// cancelJobs cancels the jobs that a statement finds, and returns them.
+func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracted, jobsSQL string, args ...any) (uuid.UUIDs, error) {
 	var id uuid.UUID
 	var isFallback bool
 	jobs := map[bool]uuid.UUIDs{}
-	err := c.query(ctx, q, jobsSQL, []any{c.tenant, name, wire.NoticeInfix}, []any{&id, &isFallback}, func() error {
+	err := c.query(ctx, q, jobsSQL, args, []any{&id, &isFallback}, func() error {
 		jobs[isFallback] = append(jobs[isFallback], id)
 		return nil
 	})
 	if err != nil || len(jobs) == 0 {
-		return err
+		return nil, err
 	}
 	done.Cancelled, err = c.core.Store.Withdraw(ctx, q, jobs[false], notifyq.ReasonRetracted)
 	if err == nil && jobs[true] != nil { // retention may have deleted their primaries
 		_, err = c.core.Store.Withdraw(ctx, q, jobs[true], notifyq.ReasonRetracted)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return c.query(ctx, q, inFlightSQL, []any{append(jobs[false], jobs[true]...).Strings()}, []any{&done.InFlight}, nil)
+	all := append(jobs[false], jobs[true]...)
+	return all, c.query(ctx, q, inFlightSQL, []any{all.Strings()}, []any{&done.InFlight}, nil)
 }
 
 // ids runs a statement that returns one column of IDs.
@@ -220,8 +227,11 @@ select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at:
 on conflict (tenant, ref, key) do nothing`
 
 func addMark(marks *columns, key, group string, due time.Time) {
-	ref, scope := sha256.Sum256([]byte("retracted\n"+key)), sha256.Sum256([]byte(group))
-	marks.add(uuid.UUID(ref[:16]).String(), hex.EncodeToString(scope[:16]), due.UTC().Format(time.RFC3339Nano))
+	addHashedMark(marks, store.MarkRef(key), store.MarkScope(group), due)
+}
+
+func addHashedMark(marks *columns, ref, scope uuid.UUID, due time.Time) {
+	marks.add(ref.String(), hex.EncodeToString(scope[:]), due.UTC().Format(time.RFC3339Nano))
 }
 
 // marks returns the marks that would retract the notice. They have the same ref.

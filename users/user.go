@@ -260,7 +260,7 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 			choices.add(refs[i], strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled))
 		}
 	}
-	if err = c.setAddresses(ctx, q, refs, addresses); err == nil && choices != nil {
+	if err = c.setAddresses(ctx, q, refs, addresses, newRefs); err == nil && choices != nil {
 		err = c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant)...)
 	}
 	if err != nil || !created {
@@ -316,7 +316,7 @@ delete from @user_contacts c using old
 )
 
 // setAddresses makes wanted[i] the addresses of the locked user refs[i].
-func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []string, wanted [][]contact) error {
+func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []string, wanted [][]contact, isNew map[string]bool) error {
 	current := make([][]contact, len(refs))
 	var n int
 	var row contact
@@ -325,15 +325,20 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 		return nil
 	})
 	var added, removed columns
+	var changes []contactChange
 	for i, ref := range refs {
 		for _, a := range wanted[i] {
 			if !slices.Contains(current[i], a) {
 				added.add(ref, string(a.channel), a.canonical, a.address, "")
+				if !isNew[ref] { // the event only serves to outrank an earlier removal
+					changes = append(changes, contactChange{contact: a, ref: ref})
+				}
 			}
 		}
 		for _, a := range current[i] {
 			if !slices.ContainsFunc(wanted[i], func(w contact) bool { return w.channel == a.channel && w.canonical == a.canonical }) {
 				removed.add(c.tenant, ref, string(a.channel), a.canonical)
+				changes = append(changes, contactChange{contact: a, ref: ref, removed: true})
 			}
 		}
 	}
@@ -346,6 +351,9 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 	}
 	if err == nil && changed != nil {
 		err = c.core.Store.KeepOptOuts(ctx, q, changed, c.tenant)
+	}
+	if err == nil {
+		err = c.writeContactEvents(ctx, q, changes...)
 	}
 	if err != nil || removed == nil {
 		return err

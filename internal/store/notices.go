@@ -88,14 +88,14 @@ func (s *Store) countPinned(ctx context.Context, q Querier, st statement, args [
 
 const dropScheduledTemplate = `
 with waiting as materialized (
-    select n.tenant, n.ref, n.key from @user_notices n
+    select n.tenant, n.ref, n.key, n.created_at from @user_notices n
      where {scope} and ` + itemWaitsSQL + ` and ` + storedBeforeSQL + ` and n.key <> $5
      order by n.group_name limit $6::bigint for update of n
 ), dropped as (
     update @user_notices n set scheduled_content = null from waiting w
      where n.tenant = any(array[w.tenant]) and n.ref = w.ref and n.key = w.key
 )
-select count(*) from waiting`
+select tenant, count(*), array_agg(distinct key), min(created_at) from waiting group by tenant`
 
 var (
 	dropScheduledSQL             = register(dropScheduledTemplate, "{scope}", ofItemGroupSQL+` and `+ofItemTenantSQL)
@@ -108,7 +108,27 @@ func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, g GroupKey, 
 	if g.Tenant == AllTenants {
 		st = dropScheduledInAllTenantsSQL
 	}
-	return s.countPinned(ctx, tx, st, ItemFilter{GroupKey: g}.args(keep, math.MaxInt32))
+	return s.dropItems(ctx, tx, st, ItemFilter{GroupKey: g}, keep, math.MaxInt32)
+}
+
+// dropItems runs a form of dropScheduledTemplate, and writes the restore events.
+func (s *Store) dropItems(ctx context.Context, tx Querier, st statement, f ItemFilter, keep string, limit int) (total int, err error) {
+	type dropped struct {
+		tenant  string
+		items   int
+		keys    []string
+		dueFrom time.Time
+	}
+	byTenant, err := collectPinned(ctx, tx, s.sql(st), f.args(keep, limit), func(row pgx.CollectableRow) (d dropped, err error) {
+		err = row.Scan(&d.tenant, &d.items, &d.keys, timeScanner{&d.dueFrom})
+		return d, err
+	})
+	for _, d := range byTenant {
+		if total += d.items; err == nil {
+			err = s.WriteWithdrawal(ctx, tx, d.tenant, f.Name, d.keys, d.dueFrom)
+		}
+	}
+	return total, err
 }
 
 var auditItemsSQL = register(`
@@ -117,8 +137,8 @@ values ({operation_id}, 'cancel_items', $1, $2, $3::integer, $4, $5)`)
 
 // CancelItems removes up to limit waiting items of one tenant's group that were stored before a time, and audits that.
 func (s *Store) CancelItems(ctx context.Context, tx Querier, g GroupKey, before time.Time, limit int, by By) (int, error) {
-	n, err := s.countPinned(ctx, tx, dropScheduledSQL, ItemFilter{GroupKey: g, StoredBefore: before}.args("", limit))
-	if n > 0 {
+	n, err := s.dropItems(ctx, tx, dropScheduledSQL, ItemFilter{GroupKey: g, StoredBefore: before}, "", limit)
+	if err == nil && n > 0 {
 		_, err = tx.Exec(ctx, s.sql(auditItemsSQL), g.Tenant, g.Name, n, by.Actor, by.Reason)
 	}
 	return n, err

@@ -69,7 +69,7 @@ on conflict (tenant) do update set actor = excluded.actor, started_at = excluded
 func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by By) (Purge, error) {
 	// The event comes first, so that a replay finds the purge newer than its own event.
 	err := s.WriteRestoreEvents(ctx, tx, func(k *Secret) []journal.Event {
-		return []journal.Event{{Type: journal.TenantPurged, Tenant: limits.Tenant, TenantHash: k.Pseudonym("tenant", limits.Tenant)}}
+		return []journal.Event{{Type: journal.TenantPurged, Tenant: limits.Tenant, TenantHash: k.Pseudonym(NameTenant, limits.Tenant)}}
 	})
 	if err != nil {
 		return Purge{}, err

@@ -2,8 +2,13 @@ package store
 
 import (
 	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -40,6 +45,8 @@ const (
 	NameAddress = "address"
 	NameUser    = "user"
 	NameProfile = "profile" // a stored user's ref
+	NameContact = "contact" // the canonical form of a stored user's address or device token
+	NameTenant  = "tenant"
 )
 
 // Pseudonym returns the keyed hash that stands for a name in events.
@@ -98,6 +105,76 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 		}
 		return events
 	})
+}
+
+// MarkRef returns the ref of the rows that block a retracted key.
+func MarkRef(key string) uuid.UUID { return shortHash("retracted\n" + key) }
+
+// MarkScope tells those rows apart. The empty group stands for all.
+func MarkScope(group string) uuid.UUID { return shortHash(group) }
+
+func shortHash(text string) uuid.UUID {
+	sum := sha256.Sum256([]byte(text))
+	return uuid.UUID(sum[:16])
+}
+
+// markCipher turns a mark's plain hashes into keyed ones. Unlike a Pseudonym, that can be reversed with the secret, so a replay
+// can block a key that the backup does not have.
+func (k *Secret) markCipher() cipher.Block {
+	key := sha256.Sum256(append([]byte("marks\x00"), k[:]...))
+	block, _ := aes.NewCipher(key[:]) // the size is valid
+	return block
+}
+
+// WriteWithdrawal writes the restore events for retracted notices. With dueFrom, only their scheduled items were removed.
+// group is empty for a retraction by key.
+func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group string, keys []string, dueFrom time.Time) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	return s.WriteRestoreEvents(ctx, q, func(k *Secret) (events []journal.Event) {
+		block := k.markCipher()
+		keyed := func(hash uuid.UUID) string {
+			block.Encrypt(hash[:], hash[:])
+			return hex.EncodeToString(hash[:])
+		}
+		for some := range slices.Chunk(keys, journal.MaxNoticeHashes) {
+			e := journal.Event{Type: journal.NoticeWithdrawn, Tenant: tenant, TenantHash: k.Pseudonym(NameTenant, tenant), DueFrom: dueFrom.UTC()}
+			if group != "" {
+				e.GroupHash = keyed(MarkScope(group))
+			}
+			for _, key := range some {
+				e.NoticeHashes = append(e.NoticeHashes, keyed(MarkRef(key)))
+			}
+			events = append(events, e)
+		}
+		return events
+	})
+}
+
+// Withdrawal is the content of an event from WriteWithdrawal.
+type Withdrawal struct {
+	Scope uuid.UUID
+	Refs  []uuid.UUID
+}
+
+// ReadWithdrawal returns the marks that an event stands for. ok is false if the event is damaged, or from another secret.
+func (k *Secret) ReadWithdrawal(e *journal.Event) (w Withdrawal, ok bool) {
+	block := k.markCipher()
+	ok = e.TenantHash == k.Pseudonym(NameTenant, e.Tenant)
+	plain := func(text string) uuid.UUID {
+		hash, err := uuid.Parse(text)
+		ok = ok && err == nil
+		block.Decrypt(hash[:], hash[:])
+		return hash
+	}
+	if w.Scope = MarkScope(""); e.GroupHash != "" {
+		w.Scope = plain(e.GroupHash)
+	}
+	for _, text := range e.NoticeHashes {
+		w.Refs = append(w.Refs, plain(text))
+	}
+	return w, ok
 }
 
 // ReplayedJob is the state of a job that a replay names.
@@ -293,13 +370,42 @@ select x.kind, x.name, u.tenant, u.id, null
 
 // EachName visits the names of stored users. With all, it also visits those in jobs and other data.
 func (s *Store) EachName(ctx context.Context, tx Querier, all bool, visit func(Name)) error {
+	var n Name
+	return s.scanAll(ctx, tx, namesSQL, []any{all}, []any{&n.Kind, &n.Text, &n.Tenant, &n.User, timeScanner{&n.Since}}, func() { visit(n) })
+}
+
+// Contact is a stored user's current address or device.
+type Contact struct {
+	Tenant, Ref, Channel, Canonical string
+	Device                          bool
+}
+
+// Like namesSQL, these read whole tables.
+var (
+	everyContactSQL   = register(`select k.tenant, k.ref::text, k.channel, k.canonical, k.device from @user_contacts k where k.removed_at is null`)
+	everyNoticeKeySQL = register(`select distinct n.key from @user_notices n where octet_length(n.category) > 0`)
+)
+
+// EachContact visits the contacts of all tenants.
+func (s *Store) EachContact(ctx context.Context, tx Querier, visit func(Contact)) error {
+	var k Contact
+	return s.scanAll(ctx, tx, everyContactSQL, nil, []any{&k.Tenant, &k.Ref, &k.Channel, &k.Canonical, &k.Device}, func() { visit(k) })
+}
+
+// EachNoticeKey visits the keys of all tenants' notices.
+func (s *Store) EachNoticeKey(ctx context.Context, tx Querier, visit func(key string)) error {
+	var key string
+	return s.scanAll(ctx, tx, everyNoticeKeySQL, nil, []any{&key}, func() { visit(key) })
+}
+
+// scanAll runs a statement without a time limit, and calls visit after it has read each row into targets.
+func (s *Store) scanAll(ctx context.Context, tx Querier, st statement, args, targets []any, visit func()) error {
 	if _, err := tx.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
 		return err
 	}
-	return queryDirectly(ctx, tx, s.sql(namesSQL), []any{all}, func(rows pgx.Rows) error {
-		var n Name
-		_, err := pgx.ForEachRow(rows, []any{&n.Kind, &n.Text, &n.Tenant, &n.User, timeScanner{&n.Since}}, func() error {
-			visit(n)
+	return queryDirectly(ctx, tx, s.sql(st), args, func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, targets, func() error {
+			visit()
 			return nil
 		})
 		return err

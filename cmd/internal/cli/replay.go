@@ -76,10 +76,14 @@ func (s *session) readHistory(h *journal.History, path string, vendorLog bool) e
 	return err
 }
 
-var replayKinds = []string{"sent jobs", "cancelled jobs", "dead letters", "suppressions", "preferences", "erasures", "purges"}
+var replayKinds = []string{
+	"sent jobs", "cancelled jobs", "dead letters", "suppressions", "preferences", "withdrawals", "contacts", "erasures", "purges",
+}
 
 func countsByKind(r *api.ReplayedHistory) []*api.ReplayCounts {
-	return []*api.ReplayCounts{&r.Sent, &r.Cancelled, &r.DeadLettered, &r.Suppressions, &r.Preferences, &r.Erasures, &r.Purges}
+	return []*api.ReplayCounts{
+		&r.Sent, &r.Cancelled, &r.DeadLettered, &r.Suppressions, &r.Preferences, &r.Withdrawals, &r.Contacts, &r.Erasures, &r.Purges,
+	}
 }
 
 // replayHistory sends sorted events in parts, so that later changes still win.

@@ -49,7 +49,7 @@ func reportSourceRows(s *Settings) []setting {
 		row("REPORT_EVENTS", "false", boolean(&s.ReportEvents),
 			"write events for deliveries, bounces, complaints and dropped messages"),
 		row("RESTORE_EVENTS", "false", boolean(&s.RestoreEvents),
-			"write the events from which notifyq replay repeats opt-outs, erasures and purges"),
+			"write the events from which notifyq replay repeats opt-outs, retractions, sign-outs, erasures and purges"),
 	)
 }
 

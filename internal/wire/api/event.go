@@ -78,18 +78,22 @@ type RestoreWebhook struct {
 	Tenant        string     `json:"tenant,omitempty" doc:"Absent for the default tenant, and with allTenants"`
 	AllTenants    bool       `json:"allTenants,omitempty"`
 	AddressHashes []string   `json:"addressHashes,omitempty" doc:"Keyed hashes of the address's spellings"`
-	TenantHash    string     `json:"tenantHash,omitempty" doc:"Ties a purge to this installation"`
+	TenantHash    string     `json:"tenantHash,omitempty" doc:"Ties the event to this installation"`
 	UserHash      string     `json:"userHash,omitempty" doc:"A keyed hash of the user's ID"`
 	ProfileHash   string     `json:"profileHash,omitempty" doc:"Tells a stored user from a later one with the same ID"`
 	Channel       string     `json:"channel,omitempty"`
 	Category      string     `json:"category,omitempty" doc:"Absent for all categories"`
 	Enabled       bool       `json:"enabled,omitempty" doc:"The user opted in"`
-	Removed       bool       `json:"removed,omitempty" doc:"The suppression or preference was deleted"`
+	Removed       bool       `json:"removed,omitempty" doc:"The suppression, preference or contact was deleted"`
 	Reason        string     `json:"reason,omitempty" doc:"The type of the suppression"`
 	Provider      string     `json:"provider,omitempty"`
 	Source        string     `json:"source,omitempty" doc:"Where the recipient opted out"`
 	JobCategory   string     `json:"jobCategory,omitempty" doc:"The categories of the jobs that caused the suppression"`
 	ExpiresAt     *time.Time `json:"expiresAt,omitempty"`
+	Device        bool       `json:"device,omitempty" doc:"The contact is a device"`
+	NoticeHashes  []string   `json:"noticeHashes,omitempty" doc:"Keyed hashes of up to 500 notices' keys"`
+	GroupHash     string     `json:"groupHash,omitempty" doc:"A keyed hash of the notices' group"`
+	DueFrom       *time.Time `json:"dueFrom,omitempty" doc:"Only the inbox items that were scheduled for this time or later were removed"`
 }
 
 // TestWebhook is the body of a test event.

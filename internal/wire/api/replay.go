@@ -17,6 +17,8 @@ type ReplayedHistory struct {
 	Preferences  ReplayCounts `json:"preferences"`
 	Erasures     ReplayCounts `json:"erasures"`
 	Purges       ReplayCounts `json:"purges"`
+	Withdrawals  ReplayCounts `json:"withdrawals" doc:"Retractions, and removals of scheduled inbox items"`
+	Contacts     ReplayCounts `json:"contacts" doc:"Removals of stored users' devices and addresses"`
 	Ignored      int          `json:"ignored" doc:"Records with nothing to apply"`
 	Unmatched    []string     `json:"unmatched" doc:"The IDs of up to 1,000 unmatched jobs or events of each kind"`
 	Failed       []string     `json:"failed" doc:"The IDs of up to 1,000 failed events of each kind"`

@@ -10,24 +10,30 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 	"unicode"
 
 	"github.com/google/uuid"
 )
 
-// Topics that a replay applies. The first four are written only for it.
+// Topics that a replay applies. The first six are written only for it.
 const (
 	SuppressionChanged = "suppression.changed"
 	PreferenceChanged  = "preference.changed"
 	RecipientErased    = "recipient.erased"
 	TenantPurged       = "tenant.purged"
+	NoticeWithdrawn    = "notice.withdrawn"
+	ContactChanged     = "contact.changed"
 	SuppressionAdded   = "suppression.added"
 	SuppressionRemoved = "suppression.removed"
 	RequestFinished    = "request.finished"
 	Sent               = "notification.sent"
 	DeadLettered       = "notification.dead_lettered"
 )
+
+// MaxNoticeHashes is the number of notices in one event.
+const MaxNoticeHashes = 500
 
 // Event has the members of all those topics. A key in a vendor's log becomes a Sent event, which may lack its ID and time.
 type Event struct {
@@ -60,6 +66,14 @@ type Event struct {
 	UserHash      string   `json:"userHash,omitempty"`
 	// ProfileHash differs between a stored user and a later one with the same ID.
 	ProfileHash string `json:"profileHash,omitempty"`
+
+	// Device means that the contact is a device token, which has one owner or none.
+	Device bool `json:"device,omitempty"`
+
+	NoticeHashes []string `json:"noticeHashes,omitempty"`
+	GroupHash    string   `json:"groupHash,omitempty"`
+	// DueFrom limits a withdrawal to the inbox items that were scheduled for this time or later. A retraction has none.
+	DueFrom time.Time `json:"dueFrom,omitzero"`
 }
 
 // AboutJob reports whether e says how a job ended.
@@ -67,7 +81,12 @@ func (e *Event) AboutJob() bool {
 	return e.Type == Sent || e.Type == DeadLettered || e.Type == RequestFinished
 }
 
-// Hashes returns all of e's keyed hashes.
+// AboutUsers reports whether e changes stored users or their notices.
+func (e *Event) AboutUsers() bool {
+	return e.ProfileHash != "" || e.Type == NoticeWithdrawn || e.Type == ContactChanged
+}
+
+// Hashes returns e's keyed hashes, except those of notices and groups, which have another form.
 func (e *Event) Hashes() []string {
 	return slices.DeleteFunc(append([]string{e.TenantHash, e.UserHash, e.ProfileHash}, e.AddressHashes...), func(h string) bool { return h == "" })
 }
@@ -80,18 +99,41 @@ type History struct {
 	Unclear map[uuid.UUID]string
 }
 
-// Sort puts the events about jobs first, orders the rest by time, and removes duplicates.
+// Sort puts the events about jobs first, orders the rest by time, and removes duplicates. It keeps only the last change of
+// each contact, because a replay cannot undo a removal.
 func (h *History) Sort() {
 	slices.SortFunc(h.Events, func(a, b Event) int {
 		x, y := a.Subject(), b.Subject()
 		return cmp.Or(bytes.Compare(x[:], y[:]), a.At.Compare(b.At), bytes.Compare(a.ID[:], b.ID[:]))
 	})
 	h.Events = slices.CompactFunc(h.Events, func(a, b Event) bool { return a.ID == b.ID && a.ID != uuid.Nil })
+	last := map[contactKey]uuid.UUID{}
 	for i := range h.Events {
-		if h.Events[i].Type == Sent {
-			delete(h.Unclear, h.Events[i].JobID)
+		switch e := &h.Events[i]; e.Type {
+		case Sent:
+			delete(h.Unclear, e.JobID)
+		case ContactChanged:
+			last[e.contact()] = e.ID
 		}
 	}
+	before := len(h.Events)
+	h.Events = slices.DeleteFunc(h.Events, func(e Event) bool { return e.Type == ContactChanged && last[e.contact()] != e.ID })
+	h.Ignored += before - len(h.Events)
+}
+
+type contactKey struct{ tenant, channel, hash, owner string }
+
+func (e *Event) contact() contactKey {
+	if e.Device {
+		return contactKey{e.Tenant, Family(e.Channel), e.AddressHashes[0], ""}
+	}
+	return contactKey{e.Tenant, e.Channel, e.AddressHashes[0], e.ProfileHash}
+}
+
+// Family returns a channel without its subchannel. A device token is the same in the whole family.
+func Family(channel string) string {
+	family, _, _ := strings.Cut(channel, ".")
+	return family
 }
 
 // Subject returns the job whose outcome e describes, or uuid.Max.
@@ -230,7 +272,7 @@ func (h *History) addEvent(body []byte) error {
 		} else if kind.JobID != "" && kind.AttemptCount != nil && kind.Status != "FAILED" {
 			return errors.New("must have the status SENT, FAILED or DEAD_LETTERED in each job's event")
 		}
-	case SuppressionChanged, PreferenceChanged, RecipientErased, TenantPurged:
+	case SuppressionChanged, PreferenceChanged, RecipientErased, TenantPurged, NoticeWithdrawn, ContactChanged:
 		if !bytes.Contains(body, []byte("Hash")) { // an application may use the same topic
 			return nil
 		}
@@ -254,6 +296,11 @@ func (h *History) addEvent(body []byte) error {
 		complete = len(e.AddressHashes) > 0 && e.UserHash+e.ProfileHash == "" || e.UserHash != "" && !e.AllTenants
 	case TenantPurged:
 		complete = e.Tenant != "" && e.TenantHash != ""
+	case NoticeWithdrawn:
+		complete = e.TenantHash != "" && len(e.NoticeHashes) > 0 && len(e.NoticeHashes) <= MaxNoticeHashes && !e.AllTenants
+	case ContactChanged:
+		complete = e.Channel != "" && len(e.AddressHashes) == 1 && e.AddressHashes[0] != "" && !e.AllTenants &&
+			(e.ProfileHash != "" || e.Device && e.Removed)
 	default:
 		return nil
 	}
