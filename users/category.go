@@ -48,6 +48,9 @@ type Via struct {
 	// UnlessRead cancels the job if the user has read the notice's inbox item. Turning it on does not affect jobs that a
 	// worker has already claimed.
 	UnlessRead bool
+	// Expire removes an [Inbox] item at Notice.ExpiresAt, or else after the ExpireAfter that the category's policy has when the
+	// notice is stored. It applies only to new notices.
+	Expire bool `json:",omitzero"`
 }
 
 // covers reports whether channel is general or one of its subchannels.
@@ -106,8 +109,10 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 	switch {
 	case err != nil:
 		return err
-	case covers(Inbox, v.Channel) && v != Via{Channel: Inbox, OptIn: v.OptIn}:
-		return invalid(field+"Channel", "INBOX takes no subchannel, and no option except OptIn")
+	case covers(Inbox, v.Channel) && v != Via{Channel: Inbox, OptIn: v.OptIn, Expire: v.Expire}:
+		return invalid(field+"Channel", "INBOX takes no subchannel, and no option except OptIn and Expire")
+	case v.Expire && v.Channel != Inbox:
+		return invalid(field+"Expire", "applies only to INBOX, because jobs always expire")
 	case covers(Inbox, v.Fallback):
 		return invalid(field+"Fallback", "must not be INBOX")
 	case v.Delay < 0 || v.Delay > 90*day:

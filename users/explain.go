@@ -198,7 +198,8 @@ type history struct {
 
 const (
 	recentNoticesSQL = ` from @user_notices n where n.ref = $1::uuid and n.id < $2::uuid and octet_length(n.fingerprint) > 0 order by n.id desc limit $3`
-	itemStateSQL     = `case when n.scheduled_content is not null then 'scheduled'
+	itemStateSQL     = `case when n.expires_at <= statement_timestamp() then 'expired'
+                 when n.scheduled_content is not null then 'scheduled'
                  when n.content is not null then ('{unseen,seen,read,archived}'::text[])[n.state + 1] else '' end`
 
 	// $6 is wire.NoticeInfix. Both kinds of ID start with their time, so a full page of notices bounds the search for other jobs.
@@ -269,6 +270,7 @@ var itemOutcomes = map[string]struct {
 	"seen":         {notifyq.StatusSent, "The user has seen the item, but has not read it."},
 	"read":         {notifyq.StatusSent, "The user has read the item."},
 	"archived":     {notifyq.StatusSent, "The user has archived the item."},
+	"expired":      {notifyq.StatusCancelled, "The item has expired, so it is not in the inbox."},
 	"retracted":    {notifyq.StatusCancelled, "The item was removed because the notice was retracted."},
 	"cancelled":    {notifyq.StatusCancelled, "The item was removed before it appeared, because its group was cancelled or replaced."},
 }

@@ -127,7 +127,8 @@ select n.id, json_build_object('idempotencyKey', split_part(n.key, chr(10), 1), 
            'retractedAt', n.retracted_at, 'skipped', (select json_object_agg(c.key, c.value) from jsonb_each_text(n.channels) c where c.value <> ''),
            'item', (select json_build_object('title', i -> 'title', 'body', i -> 'body', 'url', i -> 'url', 'data', (i ->> 'data')::json,
                                'state', ` + itemStateSQL + `)
-                      from coalesce(n.content, n.scheduled_content) i where i is not null), 'readAt', n.read_at)::text` + recentNoticesSQL
+                      from coalesce(n.content, n.scheduled_content) i where i is not null), 'readAt', n.read_at,
+           'expiresAt', n.expires_at)::text` + recentNoticesSQL
 
 func (e *export) writeNotices(ctx context.Context) error {
 	const batch = 500

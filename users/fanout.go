@@ -49,6 +49,8 @@ type fanOut struct {
 	inboxCap  int64
 	payloads  payloads
 
+	expireAfter time.Duration // see loadExpiry
+
 	jobIDs, fallbackIDs []uuid.UUID
 	sets                []*fallbackSet
 	rejected            int // contacts that the client's validators refused
@@ -110,6 +112,9 @@ func (f *fanOut) expand(ctx context.Context) error {
 		return err
 	}
 	if err := f.loadChoices(ctx); err != nil {
+		return err
+	}
+	if err := f.loadExpiry(ctx); err != nil {
 		return err
 	}
 	for _, a := range f.fresh {
@@ -345,12 +350,13 @@ const (
 	// A conflict waits for the other transaction, so of concurrent repeats only one stores jobs.
 	recordNoticesSQL = `
 insert into @user_notices (tenant, category, fingerprint, key, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash, channels,
-                           stored_at)
+                           stored_at, expires_at)
 select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uuid, x.created_at::timestamptz, x.due_at::timestamptz,
        nullif(x.content, '')::jsonb, nullif(x.scheduled, '')::jsonb, decode(nullif(x.hash, ''), 'hex'), x.channels::jsonb,
-       case when x.scheduled <> '' then statement_timestamp() end
-  from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[])
-       x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels)
+       case when x.scheduled <> '' then statement_timestamp() end, nullif(x.expires_at, '')::timestamptz
+  from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::text[], $11::text[], $12::text[], $13::text[],
+              $14::text[])
+       x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels, expires_at)
 on conflict (tenant, ref, key) do nothing
 returning ref`
 
@@ -375,7 +381,7 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 			key, group, hash, lost[a.ref.String()] = f.n.Key, f.n.Group, hex.EncodeToString(a.hash), a
 		}
 		rows.add(key, group, a.ref.String(), a.notice.String(), a.createdAt.UTC().Format(time.RFC3339Nano), a.dueAt.UTC().Format(time.RFC3339Nano),
-			shown, scheduled, hash, string(channels))
+			shown, scheduled, hash, string(channels), f.itemExpiry(a))
 	}
 	f.fresh = slices.DeleteFunc(f.fresh, (*addressee).getsNothing)
 	f.q.Defer(f.c.qualify(recordNoticesSQL), rows.args(f.c.tenant, f.n.Category, f.fingerprint), func(stored pgx.Rows) error {

@@ -120,7 +120,7 @@ type Selection struct {
 // index, which the order determines. $5 is the tenant, and $6 is the filter's value.
 const (
 	eachStateSQL = ` from unnest($2::smallint[]) s (state) cross join lateral (select n.* from `
-	inStateSQL   = ` n where n.ref = $1::uuid and n.state = s.state and n.id < $3::uuid and n.content is not null`
+	inStateSQL   = ` n where n.ref = $1::uuid and n.state = s.state and n.id < $3::uuid and n.content is not null and ` + unexpiredSQL
 
 	allItemsSQL = eachStateSQL + `@user_notices` + inStateSQL + ` order by n.id desc limit $4) n`
 	keyItemsSQL = eachStateSQL + `(select * from @user_notices n where n.tenant = $5 and n.ref = $1::uuid and n.key = $6 offset 0)` +
@@ -131,7 +131,8 @@ const (
    and n.tenant = $5 and n.category = any(array[$6::text]) and n.category <> '' order by n.category desc, n.id desc limit $4) n`
 )
 
-// One snapshot supplies the page and the newest items of each unread state.
+// One snapshot supplies the page and the newest items of each unread state. Expired items remain if showDue could not write.
+// The counts exclude them by ID, so that they need only an index.
 const (
 	pageSQL = `
 select true, p.id, p.state, p.category, p.created_at, coalesce(p.content ->> 'title', ''), coalesce(p.content ->> 'body', ''),
@@ -142,7 +143,9 @@ union all
 select false, n.id, n.state, '', null, '', '', '', '', '', ''
   from unnest('{0,1}'::smallint[]) s (state)
  cross join lateral (select n.id, n.state from @user_notices n
-                      where n.ref = $1::uuid and n.state = s.state and n.content is not null order by n.id desc limit ` + maxCountSQL + `) n`
+                      where n.ref = $1::uuid and n.state = s.state and n.content is not null
+                        and n.id <> all(array(select n.id from @user_notices n where n.ref = $1::uuid and ` + isExpiredSQL + ` order by n.expires_at))
+                      order by n.id desc limit ` + maxCountSQL + `) n`
 
 	inboxSQL                         = pageSQL + allItemsSQL + countsSQL
 	listKeySQL, findKeySQL           = pageSQL + keyItemsSQL + countsSQL, `select n.id` + keyItemsSQL
@@ -278,7 +281,7 @@ const (
 with changed as (
     update @user_notices n set state = $2::smallint, read_at = coalesce(n.read_at, case when $2::smallint >= 2 then t.now end)
       from (select statement_timestamp() as now offset 0) t
-     where n.ref = $1::uuid and n.state = any($3::smallint[]) and n.content is not null and `
+     where n.ref = $1::uuid and n.state = any($3::smallint[]) and n.content is not null and coalesce(n.expires_at, 'infinity') > t.now and `
 	markedSQL    = ` returning 1) select count(*) from changed`
 	markIDsSQL   = markSQL + `n.id = any($4::text[]::uuid[])` + markedSQL
 	markOlderSQL = markSQL + `n.id <= $4::uuid` + markedSQL

@@ -52,9 +52,9 @@ type Notice struct {
 	// Local reads the date and clock of SendAt and ExpiresAt in each user's time zone. A user without one gets them unchanged.
 	Local bool
 
-	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at SendAt, and stays after ExpiresAt. A
-	// sensitive notice creates no inbox item, and joins no digest. Replace applies only to the first call with Key, and also
-	// removes the group's scheduled and paused inbox items.
+	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at SendAt, and stays after ExpiresAt
+	// unless [Via].Expire is set. A sensitive notice creates no inbox item, and joins no digest. Replace applies only to the
+	// first call with Key, and also removes the group's scheduled and paused inbox items.
 	SendAt, ExpiresAt  time.Time
 	Priority           notifyq.Priority
 	Group              string

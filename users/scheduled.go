@@ -12,18 +12,33 @@ import (
 )
 
 // A scheduled item has the ID and created_at of its due time, and waits in scheduled_content. Whoever first reads the inbox after
-// that time moves it to content, so it needs no worker. An item that a pause has held gets the ID and created_at of the pause's end.
+// that time moves it to content, so it needs no worker. An item that a pause has held gets the ID and created_at of the pause's end. The first reader
+// after an item's expiry clears its content in the same way.
 
 // clockSkew is how far SendAt may be ahead for an item to appear at once, because the caller may have meant now.
 const clockSkew = time.Second
 
 const (
-	isDueSQL    = `n.scheduled_content is not null and n.created_at <= statement_timestamp() and not ` + store.ItemPausedSQL
-	dueItemsSQL = `
+	unexpiredSQL = `coalesce(n.expires_at, 'infinity') > statement_timestamp()`
+	isDueSQL     = `n.scheduled_content is not null and n.created_at <= statement_timestamp() and not ` + store.ItemPausedSQL
+	isExpiredSQL = `n.expires_at <= statement_timestamp() and coalesce(n.content, n.scheduled_content) is not null`
+	dueItemsSQL  = `
 select n.* from unnest($1::text[]::uuid[]) x (ref)
- cross join lateral (select n.tenant, n.ref, n.key, n.category, ` + store.ItemResumedSQL + `
-                       from @user_notices n where n.ref = x.ref and ` + isDueSQL + `
-                      order by n.created_at offset 0) n`
+ cross join lateral (
+    (select n.tenant, n.ref, n.key, n.category, ` + store.ItemResumedSQL + `, false
+       from @user_notices n where n.ref = x.ref and ` + isDueSQL + ` and ` + unexpiredSQL + ` order by n.created_at)
+    union all
+    (select n.tenant, n.ref, n.key, n.category, null, true from @user_notices n where n.ref = x.ref and ` + isExpiredSQL + ` order by n.expires_at)
+    offset 0) n`
+
+	expireItemsSQL = `
+with due as materialized (
+    select n.* from unnest($1::text[], $2::text[], $3::text[]) x (tenant, ref, key)
+     cross join lateral (select n.tenant, n.ref, n.key from @user_notices n
+                          where n.tenant = x.tenant and n.ref = x.ref::uuid and n.key = x.key for update skip locked) n
+)
+update @user_notices n set content = null, scheduled_content = null from due
+ where n.tenant = any(array[due.tenant]) and n.ref = due.ref and n.key = due.key`
 
 	// A locked item is being shown, retracted or deleted.
 	showItemsSQL = `
@@ -35,6 +50,7 @@ with due as materialized (
 )
 update @user_notices n set content = case when due.allowed then due.scheduled_content end, scheduled_content = null,
        channels = case when due.allowed then n.channels else n.channels || '{"INBOX": "preference"}' end,
+       expires_at = case when due.allowed then n.expires_at end,
        id = greatest(n.id, due.new_id), first_id = coalesce(n.first_id, case when due.new_id > n.id then n.id end),
        created_at = greatest(n.created_at, due.resumed_at), due_at = greatest(n.due_at, due.resumed_at)
   from due
@@ -45,14 +61,15 @@ type dueItem struct {
 	ref                   uuid.UUID
 	tenant, key, category string
 	resumedAt             pgtype.Timestamptz
+	expired               bool
 }
 
-// showDue moves the due items of users in any tenants to their inboxes, and drops those whose channel is off. q is the pool or a
-// transaction. In a read-only transaction, the items stay hidden.
+// showDue moves the due items of users in any tenants to their inboxes, and drops those that have expired or whose channel is
+// off. q is the pool or a transaction. In a read-only transaction, the items stay hidden.
 func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID) error {
 	var due []dueItem
 	var item dueItem
-	targets := []any{&item.tenant, &item.ref, &item.key, &item.category, &item.resumedAt}
+	targets := []any{&item.tenant, &item.ref, &item.key, &item.category, &item.resumedAt, &item.expired}
 	err := c.query(ctx, q, dueItemsSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
 		due = append(due, item)
 		return nil
@@ -72,10 +89,14 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 	if err != nil {
 		return err
 	}
-	var rows columns
+	var rows, expired columns
 	byCategory := map[string]*fanOut{}
 	resumed := map[uuid.UUID]time.Duration{} // a microsecond for each keeps a user's items in order
 	for _, item := range due {
+		if item.expired {
+			expired.add(item.tenant, item.ref.String(), item.key)
+			continue
+		}
 		f := byCategory[item.category]
 		if f == nil {
 			f = &fanOut{c: c, q: q, n: &Notice{Category: item.category}, chosen: chosen}
@@ -91,14 +112,48 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 		}
 		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(f.allows(&addressee{ref: item.ref}, Inbox)), id, at)
 	}
+	if expired != nil {
+		err = c.exec(ctx, q, expireItemsSQL, expired.args()...)
+	}
+	if err != nil || rows == nil {
+		return err
+	}
 	return c.exec(ctx, q, showItemsSQL, rows.args()...)
+}
+
+// An override without an expiry keeps the default's.
+const expireAfterSQL = `
+select coalesce((select p.expire_after_seconds from @category_policies p where p.override = true and p.tenant = $1 and p.category = $2),
+                (select p.expire_after_seconds from @category_policies p where p.override = false and p.tenant = '' and p.category = $2), 0)`
+
+// loadExpiry reads the policy's expiry, if the notice's items need it.
+func (f *fanOut) loadExpiry(ctx context.Context) error {
+	if via := f.category.via(Inbox); via == nil || !via.Expire || !f.n.ExpiresAt.IsZero() {
+		return nil
+	}
+	var seconds int64
+	err := f.c.query(ctx, f.q, expireAfterSQL, []any{f.c.tenant, f.n.Category}, []any{&seconds}, nil)
+	f.expireAfter = time.Duration(seconds) * time.Second
+	return err
+}
+
+// itemExpiry returns when a user's item expires as text, or "".
+func (f *fanOut) itemExpiry(a *addressee) string {
+	at := a.expiresAt
+	if f.expireAfter > 0 {
+		at = latest(f.now, a.sendAt).Add(f.expireAfter)
+	}
+	if a.item == nil || at.IsZero() || !f.category.via(Inbox).Expire {
+		return ""
+	}
+	return at.UTC().Format(time.RFC3339Nano)
 }
 
 // planItem renders a user's inbox item. As with a job that waits, the preference at its time decides, but an opt-in channel also
 // needs consent now.
 func (f *fanOut) planItem(a *addressee, via *Via) (_ skip, err error) {
 	scheduled := a.sendAt.After(f.now.Add(clockSkew))
-	expired := f.n.Local && !f.n.SendAt.IsZero() && !a.expiresAt.IsZero() && !a.expiresAt.After(f.now)
+	expired := f.n.Local && (via.Expire || !f.n.SendAt.IsZero()) && !a.expiresAt.IsZero() && !a.expiresAt.After(f.now)
 	switch {
 	case f.n.Sensitive:
 		return skipSensitive, nil

@@ -298,3 +298,75 @@ func TestCancellingAPausedGroupRemovesItsOverdueItems(t *testing.T) {
 		})
 	}
 }
+
+// offer sends ann a notice of the group "sale" that expires.
+func (s *site) offer(key string, in, expiresIn time.Duration) {
+	s.t.Helper()
+	n := inGroup("sale", key, "ann")
+	n.SendAt, n.ExpiresAt = time.Now().Add(in), time.Now().Add(expiresIn)
+	s.send(n)
+}
+
+func TestItemsExpireIfTheirCategorySaysSo(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox})
+	s.offer("without the option", 0, time.Hour)
+	requireRefused(t, "Via[0].Expire", s.all.SetCategory(s.ctx, "news", Category{Via: []Via{{Channel: email, Expire: true}}}))
+	require.NoError(t, s.all.SetCategory(s.ctx, "news", Category{Via: []Via{{Channel: Inbox, Expire: true}}}))
+	s.tell("without an expiry")
+	s.offer("expires", 0, time.Hour)
+	s.offer("later", 0, 4*time.Hour)
+	s.offer("scheduled", 30*time.Minute, time.Hour)
+	before := s.page(InboxParams{})
+	require.Equal(t, 4, before.Unread)
+
+	s.pass(2 * time.Hour)
+	left := []string{"later", "without an expiry", "without the option"}
+	require.NoError(t, pgx.BeginTxFunc(s.ctx, s.db.Pool, pgx.TxOptions{AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
+		page, err := s.In(tx).Inbox(s.ctx, "ann", InboxParams{})
+		require.Equal(t, left, titles(page))
+		require.Equal(t, 3, page.Unread)
+		return err
+	}))
+	require.NoError(t, s.root.Limits().Set(s.ctx, "acme", notifyq.TenantLimits{Caps: notifyq.Caps{InboxItems: 4}}, byTest))
+	s.offer("within the cap", 0, time.Hour)
+	changed, err := s.Mark(s.ctx, "ann", Seen, Selection{UpTo: before.UpTo})
+	require.NoError(t, err)
+	require.Equal(t, 3, changed)
+
+	server := s.serve()
+	stream := s.listen(server.Client(), server.URL, s.token("ann"))
+	require.Contains(t, stream.line("data: "), `"unread":4`)
+	require.NoError(t, s.queue.Group("sale").Pause(s.ctx, byTest))
+	require.NoError(t, s.root.Limits().Set(s.ctx, "acme", notifyq.TenantLimits{}, byTest))
+	s.offer("paused", 0, time.Hour)
+	s.pass(90 * time.Minute)
+	require.Contains(t, stream.line("data: "), `"unread":3`)
+	require.NoError(t, s.queue.Group("sale").Resume(s.ctx, byTest))
+	require.Equal(t, left, titles(s.page(InboxParams{})))
+	for _, key := range []string{"expires", "scheduled", "paused"} {
+		require.Equal(t, []string{"expired"}, s.outcomes(key), key)
+	}
+}
+
+func TestItemsExpireByPolicyAndInLocalTime(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox, Expire: true})
+	require.NoError(t, s.Put(s.ctx, User{ID: "ann", TimeZone: "Pacific/Honolulu"})) // ten hours behind UTC
+	s.policy(notifyq.Policy{ExpireAfter: time.Hour})
+	s.tell("default")
+	require.NoError(t, s.queue.Policies().Set(s.ctx, "news", notifyq.Policy{ExpireAfter: 3 * time.Hour}, byTest))
+	s.tell("override")
+	s.remind("scheduled", 7*time.Hour)
+	for key, in := range map[string]time.Duration{"local": 0, "already over": -11 * time.Hour} {
+		n := headlineFor(key, "ann")
+		n.ExpiresAt, n.Local = time.Now().UTC().Add(in), true
+		s.send(n)
+	}
+	s.pass(2 * time.Hour)
+	require.ElementsMatch(t, []string{"override", "local"}, titles(s.page(InboxParams{})))
+	s.pass(7 * time.Hour)
+	require.ElementsMatch(t, []string{"scheduled", "local"}, titles(s.page(InboxParams{})))
+	s.pass(2 * time.Hour)
+	require.Empty(t, titles(s.page(InboxParams{})))
+}

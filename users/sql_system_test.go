@@ -198,7 +198,12 @@ func statements(t *testing.T) map[string]string {
 			files = append(files, file)
 		}
 	}
-	pkg, _ := (&types.Config{Error: func(error) {}, IgnoreFuncBodies: true}).Check("users", set, files, nil) // constants need no imports
+	shared, err := parser.ParseFile(set, "../internal/store/notices.go", nil, 0) // the only constants that statements import
+	require.NoError(t, err)
+	cfg := types.Config{Error: func(error) {}, IgnoreFuncBodies: true}
+	imported, _ := cfg.Check("github.com/notifyq/notifyq/internal/store", set, []*ast.File{shared}, nil)
+	cfg.Importer = onlyPackage{imported}
+	pkg, _ := cfg.Check("users", set, files, nil)
 	for _, name := range pkg.Scope().Names() {
 		if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && c.Val().Kind() == constant.String {
 			if text := constant.StringVal(c.Val()); regexp.MustCompile(`^\s*(select|with|insert|update|delete)\s`).MatchString(text) {
@@ -208,7 +213,18 @@ func statements(t *testing.T) map[string]string {
 	}
 	maps.DeleteFunc(all, func(_, text string) bool { return strings.Count(text, "(") != strings.Count(text, ")") }) // a fragment
 	require.Greater(t, len(all), 25)
+	require.Contains(t, all, "summariesSQL")
 	return all
+}
+
+// onlyPackage imports one package.
+type onlyPackage struct{ *types.Package }
+
+func (p onlyPackage) Import(path string) (*types.Package, error) {
+	if path != p.Path() {
+		return nil, io.EOF
+	}
+	return p.Package, nil
 }
 
 // A session keeps the plan that it chose while a table was small, so each scan must name an index's first columns.

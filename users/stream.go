@@ -203,6 +203,7 @@ select u.ref, unseen.count + seen.count, unseen.count,
        greatest(unseen.newest, seen.newest,
                 (select n.id from @user_notices n where n.ref = u.ref and n.state = 2 and n.content is not null order by n.id desc limit 1)),
        (select true from @user_notices n where n.ref = u.ref and ` + isDueSQL + ` order by n.created_at limit 1) is not null
+       or (select true from @user_notices n where n.ref = u.ref and ` + isExpiredSQL + ` order by n.expires_at limit 1) is not null
   from @users u
  cross join lateral (
     select count(*), sum(uuid_hash(n.id)), (array_agg(n.id))[1] as newest
@@ -229,7 +230,7 @@ func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID
 	return found, err
 }
 
-// readSummaries adds to found, and returns the users who have scheduled items to show.
+// readSummaries adds to found, and returns the users who have items to show or to expire.
 func (c *Client) readSummaries(ctx context.Context, q store.Querier, refs []uuid.UUID, found map[uuid.UUID]summary) (due []uuid.UUID, err error) {
 	var ref uuid.UUID
 	var s summary

@@ -24,7 +24,7 @@ const (
 	ItemResumedSQL = `(select max(g.held_until)` + itemPausesSQL + ` and g.held_until > n.created_at and g.held_from <= ` + itemDueSQL + `)`
 
 	// itemWaitsSQL is true if the user cannot have seen the item. A cancellation ends the pause before it removes the items.
-	itemWaitsSQL = `n.scheduled_content is not null
+	itemWaitsSQL = `n.scheduled_content is not null and coalesce(n.expires_at, 'infinity') > statement_timestamp()
        and (n.created_at > statement_timestamp() or ` + ItemPausedSQL + ` or ` + ItemResumedSQL + ` >= transaction_timestamp())`
 
 	// $3 is the time before which the item was stored, and $4 is the first job ID of that time. Release 0.5.0 did not record
@@ -92,7 +92,7 @@ with waiting as materialized (
      where {scope} and ` + itemWaitsSQL + ` and ` + storedBeforeSQL + ` and n.key <> $5
      order by n.group_name limit $6::bigint for update of n
 ), dropped as (
-    update @user_notices n set scheduled_content = null from waiting w
+    update @user_notices n set scheduled_content = null, expires_at = null from waiting w
      where n.tenant = any(array[w.tenant]) and n.ref = w.ref and n.key = w.key
 )
 select tenant, count(*), array_agg(distinct key), min(created_at) from waiting group by tenant`

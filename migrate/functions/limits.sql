@@ -204,8 +204,9 @@ begin
     when 'users' then
         select count(*) into used from {{.Schema}}.users u where u.tenant = of_tenant;
     when 'inboxItems' then
-        select count(*) into used from (select coalesce(n.content, n.scheduled_content) is not null as item from {{.Schema}}.user_notices n
-                                         where n.tenant = of_tenant offset 0) n where n.item;
+        select count(*) into used from (select coalesce(n.content, n.scheduled_content) is not null as item, n.expires_at
+                                          from {{.Schema}}.user_notices n where n.tenant = of_tenant offset 0) n
+         where n.item and coalesce(n.expires_at, 'infinity') > statement_timestamp();
     end case;
     return most - coalesce(used, 0);
 end $$;

@@ -14,7 +14,7 @@ func TestAResponseIsAValidRequest(t *testing.T) {
 	s.ok(root, "PUT /users/bare", `{}`)
 	s.ok(root, "PUT /users/org%2F7", `{"name": "Zoë <z>", "locale": "de-CH", "timeZone": "Europe/Zurich",
 		"addresses": {"email": "zoe@example.com", "SMS": "+41791234567", "PUSH": null}}`)
-	s.ok(root, "PUT /categories/auth", `{"title": "Codes", "via": [{"channel": "INBOX", "optIn": true}, {"channel": "PUSH", "digestSeconds": 6e1},
+	s.ok(root, "PUT /categories/auth", `{"title": "Codes", "via": [{"channel": "INBOX", "optIn": true, "expire": true}, {"channel": "PUSH", "digestSeconds": 6e1},
 		{"channel": "SMS", "fallback": "EMAIL", "fallbackAfterSeconds": 20, "delaySeconds": 5, "unlessRead": true}]}`)
 	for path, method := range map[string]string{
 		"/users/bare": "PUT", "/users/org%2F7": "PUT", "/categories/auth": "PUT", "/categories/mention": "PUT", "/users/org%2F7/preferences": "PATCH",
@@ -27,7 +27,7 @@ func TestAResponseIsAValidRequest(t *testing.T) {
 	require.JSONEq(t, `{"id": "org/7", "name": "Zoë <z>", "locale": "de-CH", "timeZone": "Europe/Zurich",
 		"addresses": {"EMAIL": "zoe@example.com", "SMS": "+41791234567"}}`, zoe)
 	require.JSONEq(t, `{"stored": 2}`, s.ok(root, "POST /users/batch", `{"users": [`+zoe+`, `+s.ok(root, "GET /users/bare", "")+`]}`))
-	require.JSONEq(t, `{"name": "auth", "title": "Codes", "via": [{"channel": "INBOX", "optIn": true}, {"channel": "PUSH", "digestSeconds": 60},
+	require.JSONEq(t, `{"name": "auth", "title": "Codes", "via": [{"channel": "INBOX", "optIn": true, "expire": true}, {"channel": "PUSH", "digestSeconds": 60},
 		{"channel": "SMS", "fallback": "EMAIL", "fallbackAfterSeconds": 20, "delaySeconds": 5, "unlessRead": true}]}`, s.ok(root, "GET /categories/auth", ""))
 }
 

@@ -148,6 +148,7 @@ type via struct {
 	DigestSeconds        route.Seconds   `json:"digestSeconds,omitempty" minimum:"0" maximum:"7776000" doc:"Collects notices for this long, and sends them as one"`
 	OptIn                bool            `json:"optIn,omitempty" doc:"The channel is off until the user turns it on"`
 	UnlessRead           bool            `json:"unlessRead,omitempty" doc:"Cancels the job if the user has read the inbox item"`
+	Expire               bool            `json:"expire,omitempty" doc:"Only for INBOX. Removes the item at the notice's expiresAt, or else after the policy's expireAfterSeconds"`
 }
 
 type storedCategory struct {
@@ -175,6 +176,7 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (any, error) {
 		return users.Via{
 			Channel: v.Channel, Fallback: v.Fallback, FallbackAfter: v.FallbackAfterSeconds.Duration(),
 			Delay: v.DelaySeconds.Duration(), Digest: v.DigestSeconds.Duration(), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
+			Expire: v.Expire,
 		}
 	})}
 	return encodeCategory(name, cat), s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat)
@@ -208,6 +210,7 @@ func encodeCategory(name string, cat users.Category) storedCategory {
 		return via{
 			Channel: v.Channel, Fallback: v.Fallback, FallbackAfterSeconds: route.InSeconds(v.FallbackAfter),
 			DelaySeconds: route.InSeconds(v.Delay), DigestSeconds: route.InSeconds(v.Digest), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
+			Expire: v.Expire,
 		}
 	})}
 }

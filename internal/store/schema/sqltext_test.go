@@ -184,6 +184,9 @@ func constantSum(e ast.Expr) bool {
 		return constantSum(e.X) && constantSum(e.Y)
 	case *ast.BasicLit:
 		return true
+	case *ast.SelectorExpr:
+		pkg, ok := e.X.(*ast.Ident)
+		return ok && pkg.Name == "store" && constantSum(e.Sel)
 	case *ast.Ident:
 		return strings.HasSuffix(e.Name, "SQL") || strings.HasSuffix(e.Name, "Columns") || e.Name == "notifyChannel"
 	default:
