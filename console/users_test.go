@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -170,4 +171,30 @@ func TestAUsersPageMasksPastAndErasedAddresses(t *testing.T) {
 	b.post("erase", url.Values{"Recipient": {"wlee@example.com"}, "confirmed": {"yes"}})
 	_, page := b.post(path+"/reveal", url.Values{"reason": {"r"}})
 	require.Contains(t, page, "welcome-Wanda-•••")
+}
+
+func TestAGroupWithOnlyInboxItemsIsCancelled(t *testing.T) {
+	t.Parallel()
+	b, ctx := open(t, console.Options{}), t.Context()
+	people, err := users.New(b.db.Pool, b.client, users.Config{})
+	require.NoError(t, err)
+	require.NoError(t, people.SetCategory(ctx, "news", users.Category{Via: []users.Via{{Channel: users.Inbox}}}))
+	require.NoError(t, people.Put(ctx, users.User{ID: "u42"}))
+	for _, group := range []string{"a", "b"} {
+		_, err = people.Notify(ctx, users.Notice{
+			Key: group, Group: group, Category: "news", To: []string{"u42"}, SendAt: time.Now().Add(time.Hour),
+			Extra: map[notifyq.Channel]json.RawMessage{users.Inbox: []byte(`{"title":"Sale"}`)},
+		})
+		require.NoError(t, err)
+	}
+	require.Contains(t, b.get("activity/cancel?status=PENDING&category=news"), "Scheduled inbox items remain")
+	const action = "activity/cancel?status=PENDING&group=a"
+	_, page := b.post(action, hiddenFields(b.get(action)))
+	require.Contains(t, page, "0 jobs and 1 scheduled inbox item cancelled")
+	require.Contains(t, b.get("audit"), "Scheduled inbox items cancelled")
+
+	page = b.get("groups?name=b")
+	require.Contains(t, page, "1 scheduled item")
+	_, page = b.post(b.target(page, "groups/cancel"), nil)
+	require.Contains(t, page, "Group cancelled.")
 }

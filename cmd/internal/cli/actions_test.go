@@ -114,3 +114,12 @@ func TestSupportCaseFromSearchToErasure(t *testing.T) {
 	require.NoError(t, l.db.Pool.QueryRow(t.Context(), "select count(*) from "+l.db.Schema+".contents").Scan(&contents))
 	require.Zero(t, contents)
 }
+
+func TestBulkCancelRemovesAGroupThatHasOnlyInboxItems(t *testing.T) {
+	t.Parallel()
+	api := newFake(t, map[string]string{"POST /notifications/cancel": `{"count":0,"inboxItems":2,"until":"first"}`})
+	got := api.interactive(t, "y\n", "cancel", "-group", "sale", "-reason", "mistake")
+	require.Contains(t, got.err, "Cancel 0 pending jobs and 2 scheduled inbox items?")
+	require.Equal(t, "0 jobs and 2 scheduled inbox items cancelled.", got.first())
+	require.Len(t, api.requests(), 2)
+}
