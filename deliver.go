@@ -159,6 +159,7 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 		sender.Check{Store: w.store, Pool: cfg.AdmitPool},
 		categories,
 		digest.Check{Store: w.store, Pool: pool, Limits: cfg.Limits, Tenants: cfg.Tenants, Category: categories, Wake: func() { w.engine.Load().Wake() }},
+		category.LinkCheck{Categories: categories},
 		fallback.Check{Store: w.store, Pool: pool, Suppressions: suppressions, Channels: channelNames(cfg.Channels)},
 	}
 	if len(w.allowed.Lists) > 0 {
@@ -342,12 +343,11 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 	return results
 }
 
-// finalDelivery fills in placeholders, which may come from shared content or the Prepare hook.
+// finalDelivery fills in placeholders, which may come from shared content or the Prepare hook. Only a sensitive or
+// essential job gets here with a placeholder and no link.
 func finalDelivery(j *engine.Job) Delivery {
 	d := deliveryOf(j)
-	if d.UnsubscribeURL != "" {
-		d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
-	}
+	d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
 	return d
 }
 
@@ -406,10 +406,12 @@ func wrapsAmbiguous(err error) bool {
 	return ok && (marked.class == classAmbiguous || wrapsAmbiguous(marked.err))
 }
 
+const warningPlaceholderRemoved = "the unsubscribe placeholder was removed, because this job has no link"
+
 // resultOf is engineResult with the copies that the gate dropped and the addresses to suppress.
 func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, err error) engine.Result {
-	if err == nil && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
-		j.Warning = strings.TrimSuffix(store.WarningNoLink+"; "+j.Warning, "; ")
+	if err == nil && (j.Sensitive || j.Essential()) && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
+		j.Warning = strings.TrimSuffix(warningPlaceholderRemoved+"; "+j.Warning, "; ")
 	}
 	if j.Warning != "" {
 		receipt.Warning = strings.TrimSuffix(j.Warning+"; "+receipt.Warning, "; ")

@@ -51,7 +51,7 @@ const (
 	CauseNoPolicy       CauseCode = "policy_unavailable" // the pre-send gate could not read its rules
 	CauseQuietHours     CauseCode = "quiet_hours"        // the recipient is in the category's quiet hours
 	CauseCategoryLimit  CauseCode = "category_limit"     // the recipient has reached one of the category's limits
-	CausePolicyUnusable CauseCode = "policy_unusable"    // a worker lacks the time zone or UnsubscribeURL, or the policy is malformed
+	CausePolicyUnusable CauseCode = "policy_unusable"    // a worker lacks the time zone or UnsubscribeURL, or the policy is malformed or lacks links
 )
 
 // Causes for jobs that wait for a hook. Either no worker of the channel has it, or it has failed.

@@ -143,7 +143,7 @@ const (
 // Problems that lose opt-outs.
 const (
 	ProblemReportsRejected ProblemCode = "reports_rejected" // a vendor's reports fail authentication
-	ProblemLinkMissing     ProblemCode = "link_missing"     // jobs were sent with a placeholder instead of an unsubscribe link
+	ProblemLinkMissing     ProblemCode = "link_missing"     // jobs have the unsubscribe placeholder, but no link
 )
 
 // Problems with jobs that were sent, but probably not as intended. Job.Warning has the details.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -334,6 +335,9 @@ func describeCategoryLimit(s *jobState) Cause {
 }
 
 func describePolicyUnusable(s *jobState) Cause {
+	if category.ParseWait(s.Job.WaitsFor).Reason == category.WaitLink {
+		return Cause{Text: "The job has the unsubscribe placeholder, but no policy gives it a link.", Advice: enableLinks(s.Job.Category)}
+	}
 	c := s.deferredByCategory("The worker could not apply the policy")
 	c.Advice = searchPolicyLogs
 	return c

@@ -81,6 +81,13 @@ var (
 	searchPolicyLogs = Advice{Do: "Search the workers' logs for policy.unusable. A worker may lack time zone data or the URL for unsubscribe links."}
 )
 
+func enableLinks(category string) Advice {
+	if category == "" {
+		return Advice{Do: "Cancel and schedule again, either without the placeholder or in a category with unsubscribe links."}
+	}
+	return Advice{Do: "Set unsubscribe in the policy of the " + category + " category, or cancel and schedule again without the placeholder."}
+}
+
 func resumeChannel(channel string) Advice {
 	return Advice{"Resume the channel when the pause is no longer needed.", command(channel, "resume")}
 }

@@ -276,13 +276,24 @@ func (s *snapshot) limitProblems() (all []Problem) {
 
 // policyProblems finds jobs that never count as lagging, because each check defers them again.
 func (s *snapshot) policyProblems() (all []Problem) {
-	var names []string
+	names := map[string][]string{} // by reason
 	for _, waitsFor := range s.policyWaits {
-		if w := category.ParseWait(waitsFor); w.Reason == category.WaitUnusable && (s.tenant == nil || *s.tenant == w.Tenant) {
-			names = append(names, w.Category)
+		if w := category.ParseWait(waitsFor); s.tenant == nil || *s.tenant == w.Tenant {
+			names[w.Reason] = append(names[w.Reason], w.Category)
 		}
 	}
-	for _, name := range slices.Compact(names) {
+	for _, name := range slices.Compact(names[category.WaitLink]) {
+		jobs := "Jobs of the " + name + " category"
+		if name == "" {
+			jobs = "Jobs without a category"
+		}
+		all = append(all, Problem{
+			Code: ProblemLinkMissing, Level: LevelWarning, Category: name,
+			Text:   jobs + " are not being sent, because they have the unsubscribe placeholder and no policy gives them a link.",
+			Advice: enableLinks(name),
+		})
+	}
+	for _, name := range slices.Compact(names[category.WaitUnusable]) {
 		all = append(all, Problem{
 			Code: ProblemPolicyUnusable, Level: LevelWarning,
 			Text:   "Jobs of the " + name + " category are not being sent, because a worker cannot apply its policy.",

@@ -46,7 +46,7 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 			continue
 		}
 		if j.checkedAt = now; e.cfg.Checks.Apply(j.Claimed) {
-			if e.cfg.Refuses != nil && j.channel == nil { // the first check precedes the channel's decision
+			if j.channel == nil { // the first check precedes the channel's decision
 				j.prepares = e.cfg.prepares(j.Claimed)
 			}
 			checked, claims = append(checked, j), append(claims, gate.Job{

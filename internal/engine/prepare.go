@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -79,7 +80,8 @@ func (e *Engine) prepare(jobs []*Job) {
 	for _, j := range ready {
 		j.prepared = true
 		if j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload) ||
-			e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed) {
+			e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed) ||
+			j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
 			j.checkedAt = time.Time{} // the gate has not seen this payload
 		}
 	}

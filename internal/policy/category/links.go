@@ -43,3 +43,37 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *gate.Job) (string, error)
 		Channel: j.Channel, Category: j.Category, Tenant: j.Tenant,
 	}), nil
 }
+
+// LinkCheck holds a job whose payload has the unsubscribe placeholder, until its policy enables links. It must run after
+// Categories, which attaches the link.
+type LinkCheck struct{ Categories *Check }
+
+// Applies implements gate.Check. A login code or a password reset must not wait for a footer.
+func (LinkCheck) Applies(job *store.Claimed) bool {
+	return !job.Sensitive && optout.MayHavePlaceholder(job.Payload)
+}
+
+// Decide implements gate.Check. It judges only the final payload, because the Prepare hook may replace the placeholder.
+func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+	var held []*gate.Job
+	for _, j := range jobs {
+		if j.UnsubscribeURL == "" && !j.Essential && !j.Unprepared && optout.HasPlaceholder(j.Payload) {
+			held = append(held, j)
+		}
+	}
+	if held == nil {
+		return nil
+	}
+	policies, err := c.Categories.policies(ctx, held)
+	if err != nil {
+		return err
+	}
+	for _, j := range held {
+		revision := revisionOf(policies[Key(j.Tenant, j.Category)].policy)
+		wait := Wait{Reason: WaitLink, Tenant: j.Tenant, Category: j.Category, revision: revision}
+		j.Verdict = gate.Verdict{Action: gate.Wait, Reason: wait.encode(), Delay: unusableFor}
+	}
+	c.Categories.used.Store(true)
+	c.Categories.Logger.Warn("job.link_missing", "jobId", held[0].ID, "category", held[0].Category, "jobs", len(held))
+	return nil
+}

@@ -17,12 +17,21 @@ const (
 	WaitQuiet    = "quiet"
 	WaitLimit    = "limit"
 	WaitUnusable = "unusable"
+	WaitLink     = "link"
 )
 
 // wait returns the value of waits_for. It includes the revision, because a worker can record a wait after the policy has
 // changed. Waking jobs only at the time of the change would miss that job.
 func (p *Policy) wait(reason, tenant string) string {
-	return store.WaitsForCategory + strings.Join([]string{p.Row.Category, reason, p.revision, tenant}, " ")
+	return Wait{Reason: reason, Tenant: tenant, Category: p.Row.Category, revision: p.revision}.encode()
+}
+
+// revisionOf is empty if there is no policy.
+func revisionOf(p *Policy) string {
+	if p == nil {
+		return ""
+	}
+	return p.revision
 }
 
 // Wait is a decoded value of waits_for.
@@ -32,6 +41,10 @@ type Wait struct {
 }
 
 func (w Wait) key() store.PolicyKey { return Key(w.Tenant, w.Category) }
+
+func (w Wait) encode() string {
+	return store.WaitsForCategory + strings.Join([]string{w.Category, w.Reason, w.revision, w.Tenant}, " ")
+}
 
 // ParseWait returns the zero Wait unless a category policy wrote the value.
 func ParseWait(waitsFor string) Wait {
@@ -80,7 +93,7 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 	}
 	outdated := slices.DeleteFunc(waits, func(waitsFor string) bool {
 		wait := ParseWait(waitsFor)
-		return policies[wait.key()] != nil && policies[wait.key()].revision == wait.revision
+		return wait.Reason != "" && revisionOf(policies[wait.key()]) == wait.revision
 	})
 	if len(outdated) > 0 {
 		woken, err = s.EndPolicyWaits(ctx, pool, outdated, wakeBatch)

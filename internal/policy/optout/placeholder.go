@@ -35,7 +35,7 @@ var inHref = sync.OnceValue(func() *regexp.Regexp {
 // Fill returns a JSON payload with link in place of its placeholders, and of "http://" or "https://" directly before them.
 // It never modifies payload, and link must need no escaping.
 func Fill(payload []byte, link string) []byte {
-	if !bytes.Contains(payload, []byte("_url")) || !bytes.Contains(payload, []byte(name)) { // a rare first byte is found much faster
+	if !MayHavePlaceholder(payload) {
 		return payload
 	}
 	for _, p := range placeholders {
@@ -68,6 +68,11 @@ func trimScheme(text []byte) []byte {
 }
 
 func isPlain(spelling []byte) bool { return slices.Contains(placeholders[:], string(spelling)) }
+
+// MayHavePlaceholder is a quick test that is true whenever HasPlaceholder is.
+func MayHavePlaceholder(payload []byte) bool {
+	return bytes.Contains(payload, []byte("_url")) && bytes.Contains(payload, []byte(name)) // a rare first byte is found much faster
+}
 
 // HasPlaceholder reports whether Fill would insert a link.
 func HasPlaceholder(payload []byte) bool { return len(Fill(payload, "")) != len(payload) }

@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
@@ -268,7 +270,7 @@ func TestSystemHealthWarnsWhileReportsAreRejected(t *testing.T) {
 	require.Zero(t, s.count("@report_rejections"))
 }
 
-func TestSystemPlaceholderIsFilledEscapedOrReported(t *testing.T) {
+func TestSystemPlaceholderIsFilledOrEscaped(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
 	s.cfg.UnsubscribeURL = "https://shop.example/unsubscribe"
@@ -285,10 +287,90 @@ func TestSystemPlaceholderIsFilledEscapedOrReported(t *testing.T) {
 	require.Empty(t, s.job(linked).Warning)
 	require.NotContains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
 
-	unlinked := s.request(withLink, inCategoryNamed("invoice"))
-	s.expectCalls(0, "EMAIL")
-	require.Equal(t, store.WarningNoLink, s.job(unlinked).Warning)
+	s.exec(`update @notification_outcomes set warning = '` + store.WarningNoLink + `'`) // as 0.5.0 records it
 	require.Contains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
+}
+
+func withPlaceholder(n *notifyq.Notification) {
+	n.Payload = []byte(`{"subject":"Hello","text":"Stop: {{unsubscribe_url}}."}`)
+}
+
+func TestSystemPlaceholderWaitsForALink(t *testing.T) {
+	t.Parallel()
+	eachOnStage(t, map[string]func(*stage){
+		"plain": func(s *stage) { s.request(withPlaceholder) },
+		"policy without links": func(s *stage) {
+			s.ok(s.client.Policies().Set(s.t.Context(), "news", notifyq.Policy{ExpireAfter: 24 * time.Hour}, operator))
+			s.request(withPlaceholder)
+		},
+		"large": func(s *stage) {
+			s.request(func(n *notifyq.Notification) {
+				n.Payload = []byte(`{"subject":"Hello","text":"` + strings.Repeat("a", 200_000) + `{{unsubscribe_url}}"}`)
+			})
+		},
+		"added by Prepare": func(s *stage) {
+			s.cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+				d.Payload = []byte(`{"subject":"Hello","text":"{{unsubscribe_url}}"}`)
+				return nil
+			}
+			s.request()
+		},
+		"digest": func(s *stage) {
+			s.requests(2, withPlaceholder, func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Key: "k", Window: time.Minute} })
+		},
+	}, func(t *testing.T, s *stage, schedule func(*stage)) {
+		s.cfg.UnsubscribeURL = "https://shop.example/unsubscribe"
+		schedule(s)
+		s.expectCalls(2 * time.Minute)
+		s.expectCalls(2 * time.Minute)
+		require.Contains(t, s.problemCodes(s.client.ForTenant("shop")), notifyq.ProblemLinkMissing)
+		require.NotContains(t, s.problemCodes(s.client.ForTenant("other")), notifyq.ProblemLinkMissing)
+		woken, err := new(category.Sweep).Step(t.Context(), s.store, s.Pool)
+		require.NoError(t, err)
+		require.Zero(t, woken, "the policy has not changed")
+
+		s.ok(s.client.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, operator))
+		s.expectCalls(0, "EMAIL")
+		d := s.fake.Deliveries()[0]
+		require.Equal(t, 1, d.Attempt)
+		require.Contains(t, string(d.Payload), s.cfg.UnsubscribeURL)
+		require.NotContains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
+	})
+}
+
+func TestSystemPlaceholderWithoutACategoryIsExplained(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	id := s.request(withPlaceholder, inCategoryNamed(""))
+	s.expectCalls(0)
+	explained, err := s.client.Explain(t.Context(), id)
+	require.NoError(t, err)
+	require.Contains(t, fmt.Sprint(explained.Causes), "unsubscribe placeholder")
+	require.Contains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
+}
+
+func TestSystemPlaceholderDoesNotHoldWhatNeedsNoLink(t *testing.T) {
+	t.Parallel()
+	eachOnStage(t, map[string]func(*stage){
+		"essential": func(s *stage) {
+			s.ok(s.client.Policies().Set(s.t.Context(), "news", notifyq.Policy{Essential: true}, operator))
+			s.request(withPlaceholder)
+		},
+		"sensitive": func(s *stage) {
+			s.request(withPlaceholder, func(n *notifyq.Notification) { n.Sensitive, n.ExpiresAt = true, time.Now().Add(time.Hour) })
+		},
+		"replaced by Prepare": func(s *stage) {
+			s.cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+				d.Payload = []byte(strings.ReplaceAll(string(d.Payload), "{{unsubscribe_url}}", ""))
+				return nil
+			}
+			s.request(withPlaceholder)
+		},
+	}, func(t *testing.T, s *stage, schedule func(*stage)) {
+		schedule(s)
+		s.expectCalls(0, "EMAIL")
+		require.JSONEq(t, `{"subject":"Hello","text":"Stop: ."}`, string(s.fake.Deliveries()[0].Payload))
+	})
 }
 
 func TestSystemLateOptOutAndItsUndoPublishEvents(t *testing.T) {
