@@ -143,7 +143,9 @@ func isLink(link string) bool {
 
 // checks returns the stored rules of the pre-send gate, in the order in which they apply.
 func (w *Worker) checks(cfg *engine.Config) gate.Checks {
-	pool, suppressions := cfg.Pool, suppression.Check{Store: w.store, Pool: cfg.AdmitPool, Canonical: address.Canonical, International: w.international}
+	pool, suppressions := cfg.Pool, suppression.Check{
+		Store: w.store, Pool: cfg.AdmitPool, Logger: w.log, Canonical: address.Canonical, International: w.international,
+	}
 	categories := &category.Check{
 		Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced,
 		UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: w.linkAddress, DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,

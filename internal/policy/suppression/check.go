@@ -4,10 +4,12 @@ package suppression
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/policy/category"
@@ -19,6 +21,7 @@ import (
 type Check struct {
 	Store     *store.Store
 	Pool      *pgxpool.Pool
+	Logger    *slog.Logger
 	Canonical func(channel, address string) string
 	// International returns the canonical international form of a national phone number, or "".
 	International func(channel, address string) string
@@ -45,8 +48,27 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error 
 		} else if reason, _ := l.reason(j, "", l.addresses[s.copies:s.end]...); reason != "" {
 			c.dropCopies(j, &l)
 		}
+		if j.Action == gate.Pass && j.Tenant != "" {
+			c.warnOfTenantless(j, &l, l.addresses[s.start:s.end])
+		}
 	}
 	return nil
+}
+
+// warnOfTenantless logs an entry that was probably meant for all tenants. An entry that a job or a user caused has the right
+// tenant. The job gets no warning, because its tenant must not learn of the entry.
+func (c Check) warnOfTenantless(j *gate.Job, l *list, addresses []string) {
+	for _, address := range addresses {
+		for _, e := range l.entries[address] {
+			if e.Tenant != "" || e.AllTenants || e.JobID != uuid.Nil || e.Provider == store.FromPreference {
+				continue
+			}
+			if e.AllTenants = true; Blocks(&e, j.Claimed, false) {
+				c.Logger.Warn("suppression.not_applied", "jobId", j.ID, "tenant", j.Tenant, "suppressionId", e.ID)
+				return
+			}
+		}
+	}
 }
 
 // StopFallbacks reports for each primary whether an entry for its address also stops its fallback.

@@ -391,3 +391,25 @@ func TestSystemLateOptOutAndItsUndoPublishEvents(t *testing.T) {
 		select array_agg(topic order by id) from @outbox_events, convert_from(body, 'UTF8') text
 		 where text::jsonb ->> 'jobId' = $1 and text::jsonb -> 'address' is null`, id.String()))
 }
+
+func TestSystemMailThatPassesATenantlessSuppressionIsLogged(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	for _, unrelated := range []notifyq.Suppression{{Tenant: "other"}, {JobID: uuid.New()}, {Category: "invoice"}} {
+		unrelated.Channel, unrelated.Address, unrelated.Reason = "EMAIL", annMail, notifyq.SuppressionBounce
+		s.ok(errorOf(s.client.Suppressions().Add(t.Context(), unrelated, operator)))
+	}
+	s.request()
+	s.expectCalls(0, "EMAIL")
+	require.Empty(t, s.logs.matching("suppression.not_applied", nil))
+
+	entry, err := s.client.Suppressions().Add(t.Context(), notifyq.Suppression{Channel: "EMAIL", Address: annMail}, operator)
+	require.NoError(t, err)
+	id := s.request()
+	s.expectCalls(0, "EMAIL")
+	logged := s.logs.matching("suppression.not_applied", nil)
+	require.NotEmpty(t, logged)
+	require.Equal(t, entry.ID, logged[0].attrs["suppressionId"])
+	require.Empty(t, s.job(id).Warning, "the tenant must not learn of the entry")
+	require.NotContains(t, s.logs.written(), annMail)
+}
