@@ -28,8 +28,8 @@ func tenantWebhooks(s settings.Settings) (*notifyq.TenantWebhooks, error) {
 // webhookRelay returns the configuration that the operator's and the tenants' relays share.
 func webhookRelay(s settings.Settings) notifyq.RelayConfig {
 	cfg := notifyq.RelayConfig{PollInterval: s.WebhookPollInterval, Timeout: s.WebhookTimeout + relayMargin, EventDetails: s.WebhookEventDetails}
-	if s.BaseRetryDelay != notifyq.DefaultBaseRetryDelay || s.MaxRetryDelay != notifyq.DefaultMaxRetryDelay {
-		cfg.Retry = workerConfig(s).Retry // replaces the webhook schedule
+	if s.WebhookJobBackoff {
+		cfg.Retry = workerConfig(s).Retry
 	}
 	return cfg
 }

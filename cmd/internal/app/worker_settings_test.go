@@ -49,3 +49,16 @@ func TestReserveAndRequestEventsReachTheWorker(t *testing.T) {
 	require.Equal(t, []notifyq.RateLimit{{Max: 5, Window: time.Hour, Reserve: 2}}, cfg.RateLimits)
 	require.True(t, cfg.RequestEvents)
 }
+
+func TestJobBackoffLeavesTheWebhookScheduleAlone(t *testing.T) {
+	t.Parallel()
+	retryOf := func(environ ...string) notifyq.RetryPolicy {
+		environ = append(environ, "DATABASE_URL=postgres://localhost/unused", "PROVIDER=mock")
+		s, err := settings.Load(environ, settings.Options{Role: settings.RoleWorker})
+		require.NoError(t, err)
+		return webhookRelay(s).Retry
+	}
+	require.Zero(t, retryOf("MAX_RETRY_DELAY_MS=600000"))
+	require.Zero(t, retryOf("BASE_RETRY_DELAY_MS=500"))
+	require.EqualValues(t, 500, retryOf("BASE_RETRY_DELAY_MS=500", "WEBHOOK_JOB_BACKOFF=true").BaseDelay.Milliseconds())
+}

@@ -119,6 +119,7 @@ type Settings struct {
 	WebhookPollInterval time.Duration
 	WebhookTimeout      time.Duration
 	WebhookMaxAttempts  int
+	WebhookJobBackoff   bool
 	WebhookEventDetails bool
 	WebhookAllowCIDRs   []netip.Prefix
 

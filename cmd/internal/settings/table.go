@@ -220,6 +220,8 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),
 		row("WEBHOOK_MAX_ATTEMPTS", "10", whole(&s.WebhookMaxAttempts, 1, notifyq.MaxAttemptsLimit),
 			"number of failed attempts after which an event is parked"),
+		row("WEBHOOK_JOB_BACKOFF", "false", boolean(&s.WebhookJobBackoff),
+			"retry webhooks with the delays of BASE_RETRY_DELAY_MS and MAX_RETRY_DELAY_MS instead of over three days"),
 		row("WEBHOOK_EVENT_DETAILS", "false", boolean(&s.WebhookEventDetails),
 			"add the job's tenant, channel, idempotency key, user, group, category and reason to webhook bodies"),
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
