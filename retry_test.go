@@ -305,3 +305,15 @@ func TestRateLimitValidate(t *testing.T) {
 		})
 	}
 }
+
+// The guide to provider failures recommends ten calls for a quiet channel.
+func TestTenUnansweredCallsKeepTheWaitNearTwiceTheHang(t *testing.T) {
+	t.Parallel()
+	const timeout = 10 * time.Second
+	tried := 2 * timeout // the second call is an ordinary retry
+	for left := 8; left > 0; left-- {
+		wait := spread(tried, DefaultGiveUpAfter, left)
+		require.Less(t, wait, 2*tried)
+		tried += wait + timeout
+	}
+}

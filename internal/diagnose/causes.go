@@ -390,8 +390,10 @@ func describeRateLimited(s *jobState) Cause {
 func describeRetry(s *jobState) Cause {
 	job := &s.Job
 	var text, sooner string
+	advice := seeLastError
 	switch {
 	case s.unanswered():
+		advice = Advice{"If the provider has recovered and a duplicate is acceptable, send the job now.", command(job.ID.String(), "send-now")}
 		text = count(s.Unanswered, "call") + " got no response and may have delivered the job, so its remaining attempts are spread out to limit duplicates."
 		if s.Resumable {
 			sooner = ", or sooner if another job's success shows that the fault is over"
@@ -403,7 +405,7 @@ func describeRetry(s *jobState) Cause {
 	default:
 		text = count(int(job.AttemptCount), "attempt") + " failed."
 	}
-	return Cause{Text: text + " The next attempt is at " + formatTime(job.NextAttemptAt) + sooner + ".", Until: job.NextAttemptAt, Advice: seeLastError}
+	return Cause{Text: text + " The next attempt is at " + formatTime(job.NextAttemptAt) + sooner + ".", Until: job.NextAttemptAt, Advice: advice}
 }
 
 func describeNotDue(s *jobState) Cause {

@@ -282,6 +282,9 @@ func (r *recorder) wroteEvents(batch []outcome, written writeback.Written, uncer
 	})
 }
 
+// longWait is the delay after an unanswered call from which an operator should decide whether to risk a duplicate sooner.
+const longWait = time.Hour
+
 func (r *recorder) log(o *outcome) {
 	log := r.e.log.With("jobId", o.job.ID, "attempt", o.job.AttemptCount, "channel", o.job.Channel)
 	lasted := o.ended.Sub(o.job.startedAt).Milliseconds()
@@ -290,6 +293,9 @@ func (r *recorder) log(o *outcome) {
 		log.Debug("job.sent", "durationMs", lasted)
 	case retried:
 		log.Info("job.retry", "durationMs", lasted, "class", o.result.recorded(), "delayMs", o.decision.Delay.Milliseconds())
+		if o.decision.Resumable && o.decision.Delay > longWait {
+			log.Warn("job.long_wait", "unanswered", o.job.Unanswered+1, "delayMs", o.decision.Delay.Milliseconds())
+		}
 	case finished:
 		log.Warn(o.decision.LogEvent, "durationMs", lasted, "class", o.result.recorded(), "reason", o.decision.Reason)
 	case expiredUnsent:
