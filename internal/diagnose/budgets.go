@@ -89,6 +89,10 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 	}
 	if w := a.waiting; a.hasExcess() {
 		p.Text += " The largest waiting share is " + sourceText(w) + "."
+		if int64(w.Jobs) >= min(a.Budget.Daily-a.Budget.Reserve, store.WaitingSample)/2 {
+			p.Level = LevelCritical
+			p.Text += " Unless they are cancelled, at least " + count(w.Jobs, "such job") + " will use the next days' budgets before newer jobs."
+		}
 		p.Do += " Then cancel the excess, or the next day's budget sends it."
 		words := []string{"notifyq", "cancel", "-channel", w.Channel, "-scheduled-until", now.UTC().Add(time.Second).Format(time.RFC3339)}
 		for _, filter := range [][2]string{{"tenant", w.Tenant}, {"category", w.Category}} {

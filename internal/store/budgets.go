@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"encoding/json"
+	"strconv"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -88,16 +89,19 @@ select t.tenant, coalesce((
          where ` + coversSQL("$1::text", "u.channel") + ` group by p.tenant order by 2 desc, 1 limit 1) t
  where t.jobs > 0`)
 
+// WaitingSample is how many due jobs of each channel and priority topWaitingSQL reads.
+const WaitingSample = 10000
+
 var topWaitingSQL = register(`
 select q.tenant, coalesce(n.category, ''), c.channel, p.priority, count(*)
   from unnest($1::text[]) c (channel) cross join generate_series(1, {high}) p (priority)
  cross join lateral (
      select q.id, q.tenant from @notification_queue q
       where q.status = {pending} and q.channel = c.channel and q.priority = p.priority::smallint and q.next_attempt_at <= statement_timestamp()
-      order by q.next_attempt_at desc limit 10000) q
+      order by q.next_attempt_at desc limit {sample}) q
  cross join lateral (select n.category from @notifications n where n.id = q.id offset 0) n
  where not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null offset 0)
- group by 1, 2, 3, 4 order by 5 desc, 4, 1, 2, 3 limit 1`)
+ group by 1, 2, 3, 4 order by 5 desc, 4, 1, 2, 3 limit 1`, "{sample}", strconv.Itoa(WaitingSample))
 
 // BudgetSources returns who has used the most of a budget today, and who has the most due jobs on the held channels. Either can be zero.
 func (s *Store) BudgetSources(ctx context.Context, pool *pgxpool.Pool, channel string, held []string) (spender, waiting JobSource, err error) {

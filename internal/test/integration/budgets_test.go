@@ -166,6 +166,23 @@ func TestBudgetProblemsNameTheSourceOnlyToOperators(t *testing.T) {
 	requireInvalid(t, b.client.ForTenant("acme").DeleteBudget(t.Context(), "EMAIL", operator), "Tenant")
 }
 
+func TestBudgetExcessIsCriticalUntilItExpires(t *testing.T) {
+	t.Parallel()
+	b, _ := bundleAtMidnight(t)
+	b.setBudget("EMAIL", 10, 2)
+	b.scheduleMany(9, asNews)
+	require.Equal(t, 8, b.sendWithinBudget())
+	require.Equal(t, notifyq.HealthWarning, b.budgetProblem(b.client).Level)
+	b.scheduleMany(20, asNews)
+	p := b.budgetProblem(b.client)
+	require.Equal(t, notifyq.HealthCritical, p.Level, "the unused reserve must not hide a loop")
+	require.Contains(t, p.Text, "at least 21 such jobs")
+
+	require.NoError(t, b.client.Policies().Set(t.Context(), "news", notifyq.Policy{ExpireAfter: time.Hour}, operator))
+	require.NoError(t, notifyqtest.Advance(t.Context(), b.Pool, b.Schema, 24*time.Hour))
+	require.Zero(t, b.sendWithinBudget())
+}
+
 func TestBudgetKeepsADigestOpen(t *testing.T) {
 	t.Parallel()
 	b, _ := bundleAtMidnight(t)
