@@ -13,7 +13,7 @@
 //		},
 //	})))
 //
-// A [Viewer] without Tenant sees all tenants, and one without NoReveal can reveal personal data.
+// Give every [Viewer] either a Tenant or AllTenants. One without NoReveal can reveal personal data.
 //
 // All links are relative, so the console works under any path prefix. Recipients, errors and payloads are masked. A
 // user can reveal them for one job at a time; the user and their reason are recorded in the audit log.
@@ -26,6 +26,7 @@ import (
 	"maps"
 	"net/http"
 	"strings"
+	"sync/atomic"
 
 	"github.com/notifyq/notifyq"
 
@@ -54,8 +55,8 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Viewer is an authenticated user of the console. With only Actor set, the user sees every tenant and can reveal
-// recipients and payloads, but cannot make changes.
+// Viewer is an authenticated user of the console. Set either Tenant or AllTenants. With neither, the user sees every
+// tenant, and the console logs the warning console.viewer_unrestricted.
 type Viewer struct {
 	// Actor identifies the user in the audit log. It is required.
 	Actor string
@@ -69,6 +70,8 @@ type Viewer struct {
 	// MayViewUsers shows the people that package users stores, with their contacts, preferences and notices. The console's
 	// client must be the one that was given to users.New, or App.Queue.
 	MayViewUsers bool
+	// AllTenants confirms that a nil Tenant is intended. It is ignored if Tenant is set.
+	AllTenants bool
 }
 
 // errNoActor denies access if Options.Viewer is nil or returns an empty Actor.
@@ -103,6 +106,8 @@ type site struct {
 	mux     *http.ServeMux
 	cross   http.CrossOriginProtection
 	shared  *shared // use request.cache to read it
+
+	warnedOfView, warnedOfReveal atomic.Bool
 }
 
 // routes maps patterns to handlers. GET requests never change anything.
@@ -264,6 +269,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 			s.fail(&request{site: s, w: w, r: r}, errRefused)
 			return
 		}
+		s.warnIfUnrestricted(r.Context(), viewer)
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
 		req := &request{site: s, w: w, viewer: viewer, client: s.client}
@@ -278,6 +284,18 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		if err := serve(req); err != nil {
 			s.fail(req, err)
 		}
+	}
+}
+
+// warnIfUnrestricted logs once for the viewers who can reveal personal data, and once for the others.
+func (s *site) warnIfUnrestricted(ctx context.Context, v Viewer) {
+	warned := &s.warnedOfReveal
+	if v.NoReveal {
+		warned = &s.warnedOfView
+	}
+	if v.Tenant == nil && !v.AllTenants && !warned.Swap(true) {
+		s.options.Logger.WarnContext(ctx, "console.viewer_unrestricted", "mayReveal", !v.NoReveal,
+			"warning", "A Viewer has neither Tenant nor AllTenants, so it sees every tenant. Set one of them.")
 	}
 }
 

@@ -34,7 +34,7 @@ type browser struct {
 
 // operator has every permission.
 func operator(*http.Request) (console.Viewer, error) {
-	return console.Viewer{Actor: "ann", MayOperate: true}, nil
+	return console.Viewer{Actor: "ann", AllTenants: true, MayOperate: true}, nil
 }
 
 // open serves a console under a prefix, as an operator unless o sets another viewer.

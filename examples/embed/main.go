@@ -274,7 +274,7 @@ func (s *service) viewer(r *http.Request) (console.Viewer, error) {
 	}
 	return console.Viewer{
 		Actor:      "support",
-		Tenant:     nil,   // sees the jobs of ALL tenants; this service has none
+		AllTenants: true,  // this service has none; otherwise, set Tenant
 		MayOperate: false, // cannot cancel, redrive, pause or erase
 		NoReveal:   true,  // cannot unmask recipients or read payloads
 	}, nil

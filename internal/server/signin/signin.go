@@ -127,7 +127,7 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 	key, err := h.cfg.Door.Find(r.Context(), presented)
 	switch {
 	case errors.Is(err, auth.ErrNoKeys):
-		return user{Viewer: console.Viewer{Actor: auth.Anonymous, MayOperate: true, MayViewUsers: true}}, auth.RequireLoopback(r)
+		return user{Viewer: console.Viewer{Actor: auth.Anonymous, AllTenants: true, MayOperate: true, MayViewUsers: true}}, auth.RequireLoopback(r)
 	case err != nil:
 		return user{}, err
 	case !key.Allows(auth.ScopeRead):
@@ -135,6 +135,7 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 	}
 	viewer := console.Viewer{Actor: key.Name(), MayOperate: key.Allows(auth.ScopeOperate), Tenant: key.Tenant(), NoReveal: !key.MayReveal()}
 	viewer.MayViewUsers = key.Allows(auth.ScopeUsers)
+	viewer.AllTenants = viewer.Tenant == nil
 	return user{viewer, s, key.WholeSystem() && !key.Allows(auth.ScopeTenants)}, nil
 }
 

@@ -88,7 +88,7 @@ func (m *incident) service() http.Handler {
 		mux.Handle(at, http.StripPrefix(strings.TrimSuffix(at, "/"), console.Handler(m.client, console.Options{
 			Name: "production",
 			Viewer: func(*http.Request) (console.Viewer, error) {
-				return console.Viewer{Actor: "on-call", MayOperate: true, MayViewUsers: true, Tenant: tenant}, nil
+				return console.Viewer{Actor: "on-call", MayOperate: true, MayViewUsers: true, Tenant: tenant, AllTenants: tenant == nil}, nil
 			},
 		})))
 	}

@@ -51,7 +51,7 @@ func showQueue() {
 				return console.Viewer{}, err
 			}
 			if user.OnCall { // all tenants, with the right to reveal and to operate
-				return console.Viewer{Actor: user.Name, MayOperate: true}, nil
+				return console.Viewer{Actor: user.Name, AllTenants: true, MayOperate: true}, nil
 			}
 			return console.Viewer{Actor: user.Name, Tenant: &user.Tenant, NoReveal: true}, nil
 		},
