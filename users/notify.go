@@ -112,6 +112,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	own, warnings := c.queue.WithWarnings(ctx)
 	result := f.result(own)
 	c.warnOfExtra(own, &n, &f.category)
+	c.warnOfDevices(own, f)
 	if result.Warning = warnings(); result.Warning != "" {
 		c.core.Collect(ctx, result.Warning)
 	}

@@ -326,6 +326,7 @@ func TestMisspelledNamesGetAWarning(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: push})
 	a.put(person("ann", "ann@example.com"))
+	a.put(person("cy", "cy@example.com")) // her misplaced devices would add to the warnings of a notice
 	var logs bytes.Buffer
 	queue, err := notifyq.NewClient(a.pool, notifyq.ClientConfig{Schema: a.db.Schema, Logger: slog.New(slog.NewJSONHandler(&logs, nil))})
 	require.NoError(t, err)
@@ -344,7 +345,7 @@ func TestMisspelledNamesGetAWarning(t *testing.T) {
 	}
 	device := func(c *users.Client, channel notifyq.Channel) call {
 		return func(ctx context.Context) error {
-			return c.AddDevice(ctx, "ann", users.Device{Channel: channel, Token: "token"})
+			return c.AddDevice(ctx, "cy", users.Device{Channel: channel, Token: "token"})
 		}
 	}
 	extra := func(channel notifyq.Channel) call {

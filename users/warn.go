@@ -111,6 +111,26 @@ func (c *Client) warnOfExtra(ctx context.Context, n *Notice, cat *Category) {
 	}
 }
 
+// warnOfDevices names the channels of devices that a category with PUSH misses, such as IOS instead of PUSH.ios.
+func (c *Client) warnOfDevices(ctx context.Context, f *fanOut) {
+	if f.category.via(notifyq.ChannelPush) == nil {
+		return
+	}
+	var missed []notifyq.Channel
+	for _, a := range f.known {
+		for i := range a.contacts {
+			if d := &a.contacts[i]; d.device && !a.replayed && f.category.via(d.channel) == nil && !slices.Contains(missed, d.channel) {
+				missed = append(missed, d.channel)
+			}
+		}
+	}
+	slices.Sort(missed)
+	for _, channel := range missed[:min(len(missed), maxChannelWarnings)] {
+		c.warn(ctx, "notify", fmt.Sprintf("The category %q skips devices on %q, because PUSH does not cover that channel. "+
+			"Add it to the category, or register the devices on a subchannel such as PUSH.ios.", f.n.Category, channel))
+	}
+}
+
 func didYouMean(channel notifyq.Channel, known []notifyq.Channel) string {
 	if meant := closestChannel(channel, known); meant != "" {
 		return fmt.Sprintf(" Did you mean %q?", meant)
