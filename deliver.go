@@ -65,7 +65,7 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	default:
 		return engine.Prepared{
-			Payload: d.Payload, Warning: cleanError(warnings.String()), Rendering: renderingOf(j.Claimed, &d, items, warnings.Version()),
+			Payload: d.Payload, Warning: cleanError(warnings.String()), Rendering: renderingOf(j.Claimed, &d, items, warnings),
 		}
 	}
 	r := engine.Result{Class: engine.ClassTransient, Error: cleanError("prepare: " + err.Error()), ErrorCode: cleanText(CodeOf(err), 64)}

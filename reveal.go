@@ -88,7 +88,7 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 	case !ofDigest.Sent:
 		return "Its digest " + id + " is not recorded as sent."
 	case ofDigest.Rendering != nil && slices.Contains(ofDigest.Rendering.Omitted, item.ID):
-		return "It was read or retracted, so its digest " + id + " was sent without it."
+		return "Its digest " + id + " was sent without it, because " + store.WhyOmitted(ofDigest.Rendering.Omissions[item.ID].Reason) + "."
 	default:
 		return "Reveal its digest " + id + " to see the message."
 	}
@@ -245,7 +245,8 @@ func checksum(message []byte) uint16 { return uint16(crc32.ChecksumIEEE(message)
 
 // renderingOf returns the record of a delivery that has passed the Prepare hook, or "" if it needs none. items are those that
 // the hook was given.
-func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, version string) string {
+func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *content.Warnings) string {
+	version := notes.Version()
 	if j.Sensitive || !j.Templated && j.DigestSize == 0 && version == "" {
 		return ""
 	}
@@ -253,10 +254,21 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, version stri
 		Version: version, TimeZone: d.TimeZone, LinkBytes: len(d.UnsubscribeURL), Essential: d.Essential,
 		Checksum: new(checksum(withShownLink(d.Payload, d.UnsubscribeURL))),
 	}
+	if len(d.Items) == len(items) {
+		return r.Encode()
+	}
+	// A hook that clears Items, or leaves the stored summary as it is, has omitted nothing from the message.
+	byHook := len(d.Items) > 0 && !bytes.Equal(d.Payload, j.Payload)
+	r.Omissions = map[uuid.UUID]store.Omission{}
 	for _, item := range items {
-		if len(d.Items) < len(items) && !slices.ContainsFunc(d.Items, func(kept DigestItem) bool { return kept.ID == item.ID }) {
-			r.Omitted = append(r.Omitted, item.ID)
+		if why, ok := notes.Omitted(item.ID); ok {
+			r.Omissions[item.ID] = store.Omission{Reason: why.Reason, Always: j.RedriveCount == 0 && why.Since.Before(j.FirstAttemptAt)}
+		} else if byHook && !slices.ContainsFunc(d.Items, func(kept DigestItem) bool { return kept.ID == item.ID }) {
+			r.Omissions[item.ID] = store.Omission{Reason: store.OmittedByHook}
+		} else {
+			continue
 		}
+		r.Omitted = append(r.Omitted, item.ID)
 	}
 	return r.Encode()
 }

@@ -331,7 +331,7 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 	}
 	digest, err := c.core.Store.RenderState(ctx, c.pool, job.DigestID)
 	if digest.Rendering != nil && slices.Contains(digest.Rendering.Omitted, id) {
-		o.Status, o.Code, o.Text = string(notifyq.StatusCancelled), "omitted", "Its digest was sent without it, because it was read or retracted."
+		return c.explainOmitted(ctx, o, id)
 	}
 	if digest.Sent && digest.Rendering == nil && h.obsolete.Valid { // 0.4.0 sent it, or its address was erased
 		sent, err := c.queue.Get(ctx, job.DigestID)
@@ -339,6 +339,20 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 			o.Status, o.Code, o.Text = "UNKNOWN", "maybe_omitted", "Its digest was sent, but may have omitted it, because it was already read or retracted."
 		}
 		return o, err
+	}
+	return o, c.mapError("explain user", err)
+}
+
+// explainOmitted corrects the outcome of an item that its digest's last attempt omitted. An earlier attempt may have sent it.
+func (c *Client) explainOmitted(ctx context.Context, o Outcome, item uuid.UUID) (Outcome, error) {
+	requests, err := c.core.Store.Requests(ctx, c.pool, []uuid.UUID{item})
+	request := requests[item]
+	text := "Its digest was sent without it, because " + store.WhyOmitted(request.Reason) + "."
+	switch request.Outcome {
+	case store.RequestCancelled:
+		o.Status, o.Code, o.Text = string(notifyq.StatusCancelled), "omitted", text
+	case store.RequestUnknown:
+		o.Status, o.Code, o.Text = "UNKNOWN", "maybe_omitted", text+" An earlier attempt may have sent the digest with it."
 	}
 	return o, c.mapError("explain user", err)
 }

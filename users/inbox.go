@@ -386,7 +386,7 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 	}
 	if len(gone) >= max(len(d.Items), 1) {
 		for o := range maps.Values(gone) {
-			if !o.retracted {
+			if o.retractedAt.IsZero() {
 				return notifyq.Skip("read")
 			}
 		}
@@ -395,8 +395,15 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 	// Later reads are ignored, because vendors require the same content in every attempt. A retraction outranks that: a vendor
 	// compares the content with an attempt that it has accepted, so its refusal loses no message.
 	kept := slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
-		o, ok := gone[item.ID]
-		return o.retracted || ok && o.readAt.Before(d.FirstAttemptAt)
+		switch o := gone[item.ID]; {
+		case unlessRead && !o.readAt.IsZero() && o.readAt.Before(d.FirstAttemptAt):
+			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRead, Since: o.readAt})
+		case !o.retractedAt.IsZero():
+			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRetracted, Since: o.retractedAt})
+		default:
+			return false
+		}
+		return true
 	})
 	if len(kept) == len(d.Items) {
 		return nil
@@ -417,15 +424,15 @@ select j.id, coalesce((select p.idempotency_key from @notifications p where p.id
   from @notifications j where j.id = any($1::text[]::uuid[])`
 	// An item that was marked as unread again still counts as read, because the user knows it.
 	obsoleteNoticesSQL = `
-select x.key, n.read_at, n.retracted_at is not null from @users u cross join unnest($3::text[]) x (key)
+select x.key, n.read_at, n.retracted_at from @users u cross join unnest($3::text[]) x (key)
  cross join lateral (select * from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = x.key offset 0) n
  where u.tenant = $1 and u.id = $2 and (n.retracted_at is not null or $4::boolean and n.read_at is not null)`
 )
 
 // obsolete says why a job need not be sent.
 type obsolete struct {
-	readAt    time.Time // when its inbox item was first read
-	retracted bool
+	readAt      time.Time // when its inbox item was first read
+	retractedAt time.Time
 }
 
 // obsoleteJobs returns d, or the items of a digest, if their notices were retracted or, with unlessRead, read.
@@ -448,12 +455,11 @@ func (c *Client) obsoleteJobs(ctx context.Context, q store.Querier, d *notifyq.D
 	if err != nil {
 		return nil, err
 	}
-	var at pgtype.Timestamptz
-	var retracted bool
+	var at, retracted pgtype.Timestamptz
 	gone := map[uuid.UUID]obsolete{}
 	err = c.query(ctx, q, obsoleteNoticesSQL, []any{d.Tenant, d.User, notices, unlessRead}, []any{&key, &at, &retracted}, func() error {
 		for _, job := range jobs[key] {
-			gone[job] = obsolete{at.Time, retracted}
+			gone[job] = obsolete{at.Time, retracted.Time}
 		}
 		return nil
 	})

@@ -537,6 +537,13 @@ func describeDigested(s *jobState) Cause {
 		c.Text += " The digest is no longer stored."
 		return c
 	}
+	if s.related.Status == store.StatusSent && (s.relatedIs(store.RequestCancelled) || s.relatedIs(store.RequestUnknown)) {
+		c.Text = "The job joined digest " + c.JobID.String() + ", which was sent without it because " + store.WhyOmitted(s.request.Reason) + "."
+		if s.relatedIs(store.RequestUnknown) {
+			c.Text += " An earlier attempt may have sent the digest with it."
+		}
+		return c
+	}
 	c.Text, c.Advice = c.Text+" The digest "+s.relatedProgress()+".", s.checkRelated()
 	return c
 }

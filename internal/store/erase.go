@@ -3,7 +3,9 @@ package store
 import (
 	"context"
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -45,7 +47,7 @@ var eraseFinishedSQL = register(`
 with mine as materialized (
     select o.id from @notification_outcomes o where o.id = any($1::uuid[])
 ), outcome as (
-    update @notification_outcomes o set last_error = null, provider_id = null, warning = null, rendering = null
+    update @notification_outcomes o set last_error = null, provider_id = null, warning = null, rendering = ` + omissionsOnlySQL + `
       from mine where o.id = any(array[mine.id])
 ), attempt as (
     update @notification_attempts a set error = null from mine where a.id = any(array[mine.id])
@@ -319,4 +321,60 @@ func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string
 	}
 	_, err := q.Exec(ctx, s.sql(recordErasureSQL), spellings, tenant, by.Actor, by.Reason, erased)
 	return err
+}
+
+// No index covers payloads, so each statement reads one page of the newest jobs. An address's own jobs are no copies.
+const findCopiesSQL = `
+with page as materialized (
+    select x.id, case when x.tenant = coalesce($2::text, x.tenant) and (x.user_id = $5::text) is not true and x.payload::text collate "C" ~* $4::text
+                      then x.recipient collate "C" !~* $4 else false end as copied
+      from @notifications x where {older} order by {order} limit $3
+)
+select (select count(*) from page), (select min(id::text)::uuid from page), array(select page.id from page where page.copied order by page.id desc)`
+
+func findCopiesIn(w indexScan) statement {
+	return register(findCopiesSQL, "{older}", w.older("x", "$1::uuid"), "{order}", w.newestFirst("x"))
+}
+
+var findCopiesOfAll, findCopiesOfTenant = findCopiesIn(jobsOf(nil, "")), findCopiesIn(jobsOf(new("named"), "$2::text"))
+
+// CopySearch looks for addresses in the payloads of jobs to other recipients.
+type CopySearch struct {
+	Addresses []string
+	Tenant    *string
+	User      string // whose jobs are ignored, if any
+	// The search ends after MaxJobs, or with the page during which Within has passed.
+	MaxJobs int
+	Within  time.Duration
+}
+
+// pattern matches a whole address in JSON text, where an escape may precede it.
+func (c *CopySearch) pattern() string {
+	quoted := make([]string, len(c.Addresses))
+	for i, address := range c.Addresses {
+		quoted[i] = regexp.QuoteMeta(address)
+	}
+	return `(?:^|[^a-z0-9._%+-]|\\[nrt]|\\u[0-9a-f]{4})(?:` + strings.Join(quoted, "|") + `)(?:$|[^a-z0-9.-]|[.-][^a-z0-9])`
+}
+
+// FindCopies returns the matching jobs, newest first, and whether it has read all jobs. After an error, it returns those so far.
+func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, c CopySearch) (jobs []uuid.UUID, complete bool, err error) {
+	const page = 500
+	sql, pattern, before := findCopiesOfAll, c.pattern(), pgUUID(uuid.Max)
+	if hasName(c.Tenant) {
+		sql = findCopiesOfTenant
+	}
+	for left, began := c.MaxJobs, time.Now(); left > 0 && time.Since(began) < c.Within; left -= page {
+		var read int
+		var found []uuid.UUID
+		err := pinnedRead(ctx, pool, func(b *pgx.Batch) {
+			b.Queue(s.sql(sql), before, c.Tenant, page, pattern, c.User).QueryRow(func(row pgx.Row) error {
+				return row.Scan(&read, &before, &found)
+			})
+		})
+		if jobs = append(jobs, found...); err != nil || read < page {
+			return jobs, err == nil, err
+		}
+	}
+	return jobs, false, nil
 }

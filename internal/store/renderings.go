@@ -17,9 +17,38 @@ type Rendering struct {
 	LinkBytes int         `json:"link,omitempty"` // the unsubscribe link's length affects how a message is shortened
 	Essential bool        `json:"essential,omitempty"`
 	Omitted   []uuid.UUID `json:"omitted,omitempty"` // items of a digest
+	// Omissions describes the items in Omitted. 0.5.0 did not store it.
+	Omissions map[uuid.UUID]Omission `json:"omissions,omitempty"`
 	// Checksum detects any other difference. It is too short to identify a message.
 	Checksum *uint16 `json:"sum,omitempty"`
 }
+
+// Omission is why a digest was sent without an item.
+type Omission struct {
+	Reason string `json:"reason"`           // a fixed code, because events show it
+	Always bool   `json:"always,omitempty"` // no earlier attempt had the item either
+}
+
+// The reasons of an Omission.
+const (
+	OmittedRead      = "read"
+	OmittedRetracted = "retracted"
+	OmittedByHook    = "skipped"
+)
+
+// WhyOmitted describes the reason of an Omission, as a clause about the item.
+func WhyOmitted(reason string) string {
+	switch reason {
+	case OmittedRead:
+		return "the user had read it"
+	case OmittedRetracted:
+		return "its notice was retracted"
+	}
+	return "a Prepare hook removed it" // 0.5.0 stored no reason, and package users omits items in that hook too
+}
+
+// omissionsOnlySQL is the rendering of the outcome o without what erasure removes. The items' outcomes depend on the rest.
+const omissionsOnlySQL = `nullif(o.rendering::jsonb - '{version,zone,link,essential,sum}'::text[], '{}')::json`
 
 // SentAsStored is the encoded Rendering of a digest that passed no Prepare hook.
 const SentAsStored = "{}"

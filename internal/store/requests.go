@@ -30,12 +30,14 @@ const (
 // The deciding job is one that was sent, then a live one, then one in doubt. Among equals, a digest or a started fallback
 // stands for the caller's job. An unused fallback therefore never decides. A lost claim does not put it or a digest item in
 // doubt, because neither reaches a provider.
+//
+// A digest that was sent without an item cancels that item, unless an earlier attempt may have had it and may have been sent.
 const requestSQL = `
  cross join lateral (
      select c.id, bool_and(j.status >= {sent}) over () as ended, j.id as decided_by, j.finished_at,
             case when j.sent then '` + RequestSent + `' when j.status < {sent} then '' when j.in_doubt then '` + RequestUnknown + `'
-                 when j.status = {cancelled} then '` + RequestCancelled + `' else '` + RequestFailed + `' end as outcome,
-            case when j.sent and j.status <> {sent} then 'reported' else coalesce(j.reason, '') end as reason,
+                 when j.status = {cancelled} or j.omitted is not null then '` + RequestCancelled + `' else '` + RequestFailed + `' end as outcome,
+            case when j.sent and j.status <> {sent} then 'reported' else coalesce(j.omitted, j.reason, '') end as reason,
             j.private_reason is true and not j.sent as private_reason,
             j.status = {cancelled} and not j.sent as cancelled, j.private_reason is not null as by_operator
        from (select coalesce((select p.id from @notifications p where p.id = g.fallback_for), g.id) as id,
@@ -45,13 +47,17 @@ const requestSQL = `
                from @notifications g where g.id = x.id offset 0) c
       cross join lateral (
           select n.id, coalesce(o.status, {pending}) as status, o.reason, o.private_reason, o.finished_at,
-                 a.in_doubt and n.digest_window_us is null
+                 a.in_doubt and not m.always and n.digest_window_us is null
                             and (n.fallback_for is null or n.fallback_state is not distinct from 'started') as in_doubt,
-                 (o.status = {sent} or a.proven) is true as sent,
+                 (o.status = {sent} and m.reason is null or a.proven and not m.always) is true as sent,
+                 case when m.always or a.proven is not true then m.reason end as omitted,
                  case when n.id = c.id then 1 when n.fallback_for is null or n.fallback_state = 'started' then 2 else 0 end as rank
             from @notifications n
-            left join lateral (select o.status, o.reason, o.private_reason, o.finished_at
+            left join lateral (select o.status, o.reason, o.private_reason, o.finished_at,
+                                      case when n.digest_size is not null and strpos(o.rendering::text, c.id::text) > 0
+                                           then coalesce(o.rendering -> 'omissions' -> c.id::text, '{"reason": "` + OmittedByHook + `"}') end as omission
                                  from @notification_outcomes o where o.id = n.id offset 0) o on true
+           cross join lateral (select o.omission ->> 'reason' as reason, o.omission ->> 'always' is not null as always) m
            cross join lateral (select bool_or(` + provenAttemptSQL + `) as proven, ` + inDoubtSQL + ` as in_doubt
                                  from @notification_attempts a where a.id = n.id) a
            where n.id = any(array[c.id, c.partner] || c.fallbacks) offset 0) j

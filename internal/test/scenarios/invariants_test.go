@@ -78,6 +78,8 @@ func everyRequestHasItsOutcome(l *ledger, fail failFunc) {
 		switch {
 		case slices.ContainsFunc(jobs, func(j *job) bool { return j.endedAt().IsZero() }):
 			continue // everyEndingHasACause reports it
+		case slices.ContainsFunc(jobs, func(j *job) bool { return j.sentWithout(r) }):
+			want = l.outcomesOfOmitted(r, jobs[len(jobs)-1])
 		case slices.ContainsFunc(jobs, (*job).sent):
 			want = []string{"sent"}
 		case slices.ContainsFunc(jobs, (*job).inDoubt):
@@ -89,6 +91,25 @@ func everyRequestHasItsOutcome(l *ledger, fail failFunc) {
 			fail("%s has the outcome %q, want one of %v", r.key, l.outcomes[r.key], want)
 		}
 	}
+}
+
+// sentWithout reports whether j is a digest whose acknowledged call omitted the request.
+func (j *job) sentWithout(r *request) bool {
+	return j.DigestSize > 0 && j.called(func(c *call) bool { return c.acknowledged() && !c.carries(r) })
+}
+
+// outcomesOfOmitted allows for the digest's earlier calls. Nothing records their items, so one in doubt may count against r.
+func (l *ledger) outcomesOfOmitted(r *request, digest *job) (want []string) {
+	if !digest.inDoubt() || !digest.called(func(c *call) bool { return c.unknown() && c.carries(r) }) {
+		want = append(want, "cancelled")
+	}
+	if digest.inDoubt() || l.lostClaim(digest) {
+		want = append(want, "unknown")
+	}
+	if digest.reported((*report).proves) {
+		want = append(want, "sent")
+	}
+	return want
 }
 
 // undeliveredBefore reports whether c is a fallback's call after a report that its primary bounced or was dropped.

@@ -8,6 +8,9 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -23,6 +26,33 @@ type Warnings struct {
 	mu      sync.Mutex
 	text    string
 	version string
+	omitted map[uuid.UUID]Omission
+}
+
+// An Omission is why a Prepare hook removed an item from a digest, and since when that reason has applied.
+type Omission struct {
+	Reason string
+	Since  time.Time
+}
+
+// Omit records why an item was removed from the digest that is being prepared, if any.
+func Omit(ctx context.Context, item uuid.UUID, why Omission) {
+	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.omitted == nil {
+			w.omitted = map[uuid.UUID]Omission{}
+		}
+		w.omitted[item] = why
+	}
+}
+
+// Omitted returns the value of [Omit] for an item.
+func (w *Warnings) Omitted(item uuid.UUID) (why Omission, ok bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	why, ok = w.omitted[item]
+	return why, ok
 }
 
 type warningsKey struct{}
