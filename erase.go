@@ -52,6 +52,9 @@ type Erased struct {
 	// InFlight is the number of jobs that keep their data because a worker was processing them. They get no further
 	// attempt. If it is not zero, repeat the call after the lease duration.
 	InFlight int
+	// Warning says that an email address or phone number remains in other people's jobs, for example as cc, and what to do. It
+	// is also set if there were too many jobs to search them all. The text is meant for display.
+	Warning string
 }
 
 const (
@@ -72,6 +75,8 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // Once nothing is in flight, a Recipient is also removed from the contacts in package users. Its users remain, and a warning
 // names them; see [Client.WithWarnings].
 //
+// Other people's jobs are not changed. Erased.Warning names those whose payloads have the address.
+//
 // Statuses and events are kept. Idempotency keys stay in the database, so that a repeated request sends nothing, but the
 // recipient and the user are masked in Job.IdempotencyKey.
 //
@@ -85,8 +90,10 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	if err != nil {
 		return total, err
 	}
+	addresses := []string{p.Recipient}
 	if p.User != "" {
-		total, err = c.eraseByUser(ctx, &p, cmp.Or(tenant, new("")))
+		tenant = cmp.Or(tenant, new(""))
+		total, addresses, err = c.eraseByUser(ctx, &p, tenant)
 	} else {
 		total, err = c.eraseByRecipient(ctx, &p, tenant)
 	}
@@ -96,9 +103,54 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 		c.warn(ctx, "erase", c.target(p.Tenant, ""))
 	}
 	if err == nil && p.User != "" {
-		err = c.warnIfUserStored(ctx, *cmp.Or(tenant, new("")), p.User)
+		err = c.warnIfUserStored(ctx, *tenant, p.User)
+	}
+	if err == nil && !core.SkipsCopies(ctx) && store.ReplayedAt(ctx).IsZero() {
+		total.Warning = c.warnOfCopies(ctx, tenant, p.User, addresses)
 	}
 	return total, databaseError("erase", err)
+}
+
+// The search for copies reads every payload, so it is bounded. The warning names maxNamedCopies jobs.
+const (
+	maxCopySearch  = 10_000
+	copySearchTime = 2 * time.Second
+	maxNamedCopies = 10
+)
+
+// warnOfCopies reports and returns Erased.Warning. It ignores the jobs of user, which may be empty.
+func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
+	// Any other recipient could be an ordinary word, or a guess at a payload's secret.
+	addresses := slices.DeleteFunc(writtenAs(recipients), func(text string) bool {
+		return address.Mailbox(text) == "" && (!strings.HasPrefix(text, "+") || address.Number(text) == "")
+	})
+	if len(addresses) == 0 {
+		return ""
+	}
+	jobs, complete, err := c.store.FindCopies(ctx, c.pool, store.CopySearch{
+		Addresses: addresses, Tenant: tenant, User: user, MaxJobs: maxCopySearch, Within: copySearchTime,
+	})
+	if err != nil { // the erasure itself has succeeded
+		c.log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
+	}
+	var sentences []string
+	if len(jobs) > 0 {
+		names := uuid.UUIDs(jobs[:min(len(jobs), maxNamedCopies)]).Strings()
+		if more := len(jobs) - len(names); more > 0 {
+			names = append(names, fmt.Sprintf("and %d more", more))
+		}
+		sentences = append(sentences, "Copies of the address remain in other people's jobs, for example as cc: "+strings.Join(names, ", ")+".",
+			"Erase the recipients of those jobs, or wait until retention deletes them. Suppress the address to keep pending jobs from sending to it.")
+	}
+	if !complete {
+		sentences = append(sentences, "Only the newest jobs were searched for the address. Any copies in other people's older jobs, "+
+			"for example as cc, remain until retention deletes them. The guide to personal data has a query that finds them.")
+	}
+	text := strings.Join(sentences, " ")
+	if text != "" {
+		c.reportWarnings(ctx, "erase", text)
+	}
+	return text
 }
 
 // warnIfUserStored keeps the erasure of a user's jobs from being taken for that of all their data.
@@ -158,17 +210,22 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 		return Erased{}, err
 	}
 	if p.DryRun {
-		return c.countErasable(ctx, found.filter())
+		total, _, err := c.countErasable(ctx, found.filter())
+		return total, err
 	}
 	return c.eraseSpellings(ctx, p, tenant, found)
 }
 
-func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erased, err error) {
+// countErasable also returns the jobs' distinct recipients.
+func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erased, recipients []string, err error) {
 	for page := (store.Page{Last: uuid.Max, More: true}); page.More; {
 		if page, err = c.store.List(ctx, c.pool, f, page.Last, eraseBatch, listScan); err != nil {
-			return Erased{}, err
+			return Erased{}, nil, err
 		}
 		for i := range page.Jobs {
+			if to := page.Jobs[i].Recipient; !slices.Contains(recipients, to) {
+				recipients = append(recipients, to)
+			}
 			switch page.Jobs[i].Status {
 			case store.StatusProcessing:
 				total.InFlight++
@@ -180,21 +237,22 @@ func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erase
 			}
 		}
 	}
-	return total, nil
+	return total, recipients, nil
 }
 
-func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string) (total Erased, err error) {
+// eraseByUser also returns the recipients of the user's jobs.
+func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string) (total Erased, recipients []string, err error) {
 	if p.Recipient != "" {
-		return total, invalid("User", "must not be combined with a recipient")
+		return total, nil, invalid("User", "must not be combined with a recipient")
 	}
 	if err := checkOptionalUser(p.User); err != nil {
-		return total, err
+		return total, nil, err
 	}
 	if p.DryRun {
 		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User})
 	}
 	all := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}
-	return c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) error {
+	total, err = c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) error {
 		unshared, err := c.store.UnsharedRecipients(ctx, q, &all[0])
 		if err == nil {
 			err = c.eraseAddresses(ctx, q, p, unshared, tenant)
@@ -214,6 +272,7 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 		spellings := append([]string{p.User}, writtenAs(all[0].Recipients())...)
 		return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
 	})
+	return total, all[0].Recipients(), err
 }
 
 func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings) (Erased, error) {

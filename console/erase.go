@@ -72,8 +72,9 @@ func (s *site) eraseJobRecipient(req *request) error {
 // holdsAllJobs reports whether it is certain that no other tenant has jobs for the recipient.
 func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool {
 	p := notifyq.EraseParams{Recipient: recipient, DryRun: true}
-	own, ownErr := tenant.Erase(req.ctx(), p)
-	all, allErr := req.client.Erase(req.ctx(), p)
+	ctx := core.SkipCopies(req.ctx())
+	own, ownErr := tenant.Erase(ctx, p)
+	all, allErr := req.client.Erase(ctx, p)
 	return ownErr == nil && allErr == nil && own == all
 }
 

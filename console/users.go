@@ -289,5 +289,5 @@ func (u *userRequest) eraseUser() error {
 	case erased.InFlight > 0: // the page says that the erasure is incomplete
 		return redirectUp(1)(u.request)
 	}
-	return u.redirect("users?done=user-erased")
+	return u.done("users", "user-erased")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
 	"os/exec"
@@ -95,6 +96,22 @@ func TestErasingAnAddressLeadsToItsUsers(t *testing.T) {
 	require.Contains(t, page, "User erased.")
 	require.NotContains(t, page, path)
 	require.Contains(t, page, "zeta")
+}
+
+func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
+	t.Parallel()
+	b, path, _ := openWithUsers(t)
+	copied, err := b.client.Schedule(t.Context(), notifyq.Notification{
+		Tenant: "acme", IdempotencyKey: "copied", Channel: "EMAIL", Recipient: "ben@example.com", Payload: []byte(`{"cc":["wlee@example.com"]}`),
+	})
+	require.NoError(t, err)
+	b.server.Client().Jar, err = cookiejar.New(nil) // a cookie carries the warning past the redirect
+	require.NoError(t, err)
+	want := "for example as cc: " + copied.ID.String()
+	_, page := b.post(path+"/erase", nil)
+	require.Contains(t, page, want)
+	_, page = b.post("erase", url.Values{"Recipient": {"wlee@example.com"}, "confirmed": {"yes"}})
+	require.Contains(t, page, want)
 }
 
 func TestOnlyProgramsWithUsersLinkThem(t *testing.T) {

@@ -389,7 +389,8 @@ func (a *apiHandler) eraseEndpoint() endpoint {
 		op: huma.Operation{
 			OperationID: "erase-recipient", Method: http.MethodPost, Path: "/recipients/erase", Summary: "Erase a recipient",
 			Description: "Cancels the recipient's pending jobs, permanently removes personal data from all of the recipient's jobs, and " +
-				"removes the address from operators' reasons. With user, it erases that user's jobs instead. The request is safe to repeat.",
+				"removes the address from operators' reasons. With user, it erases that user's jobs instead. The request is safe to repeat. " +
+				"A warning names other people's jobs that still have the address, for example as cc.",
 			Tags: []string{tagNotifications},
 		},
 		scope:     ScopeOperate,

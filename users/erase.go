@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -48,7 +49,7 @@ delete from @users u where u.ref = $2::uuid`
 // Erase removes a user with their contacts, preferences and inbox, and revokes their tokens and links. It erases the user's jobs
 // as [notifyq.Client.Erase] does. It then erases each current and past address, which covers jobs without a user, unless
 // another user has that address or a job to it. Each of these steps is recorded in the audit log. The user's opt-outs remain as
-// hashes in the suppression list.
+// hashes in the suppression list. Erased.Warning names other people's jobs that still have an address, for example as cc.
 //
 // The work takes several transactions, so a client from [Client.In] or [Client.InSQL] cannot call it. It first waits for open
 // transactions that have notified or changed the user. After an error, or if InFlight is not zero, repeat the call. Until it
@@ -87,7 +88,12 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 	if err != nil {
 		return total, err
 	}
-	if total, err = c.queue.Erase(ctx, notifyq.EraseParams{User: id, Operation: op}); err != nil || ref == "" {
+	jobs := notifyq.EraseParams{User: id, Operation: op}
+	if ref == "" {
+		return c.queue.Erase(ctx, jobs)
+	}
+	ctx = core.SkipCopies(ctx) // eraseAddresses searches once, for all addresses
+	if total, err = c.queue.Erase(ctx, jobs); err != nil {
 		return total, err
 	}
 	if err := c.eraseNotices(ctx, ref); err != nil {
@@ -123,13 +129,14 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		return err
 	}
 	op.Reason = "address of an erased user" // the caller's may name the user, and only the user's erasure removes that
-	ctx, _ = c.queue.WithWarnings(ctx)      // an address's earlier owners are meant to remain
+	quiet, _ := c.queue.WithWarnings(ctx)   // an address's earlier owners are meant to remain
 	slices.Sort(addresses)
-	for _, address := range slices.Compact(addresses) {
+	addresses = slices.Compact(addresses)
+	for _, address := range addresses {
 		shared, err := c.isShared(ctx, id, address)
 		var erased notifyq.Erased
 		if err == nil && !shared {
-			erased, err = c.queue.Erase(ctx, notifyq.EraseParams{Recipient: address, Operation: op})
+			erased, err = c.queue.Erase(quiet, notifyq.EraseParams{Recipient: address, Operation: op})
 		}
 		total.Cancelled, total.Erased = total.Cancelled+erased.Cancelled, total.Erased+erased.Erased
 		total.InFlight = max(total.InFlight, erased.InFlight) // the user's own are counted again by their address
@@ -137,6 +144,9 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
 			return err
 		}
+	}
+	if store.ReplayedAt(ctx).IsZero() {
+		total.Warning = c.core.WarnOfCopies(ctx, &c.tenant, id, addresses)
 	}
 	return nil
 }

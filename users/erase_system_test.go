@@ -221,3 +221,60 @@ func TestSystemPurgeDeletesATenantsUsers(t *testing.T) {
 		require.NotZero(t, a.count(table), table)
 	}
 }
+
+func TestSystemEraseNamesCopiesInOtherJobs(t *testing.T) {
+	t.Parallel()
+	root, ctx := newApp(t), t.Context()
+	a := root.tenant("acme")
+	send := func(a *app, to, members string) string {
+		s, err := a.queue.Schedule(ctx, notifyq.Notification{
+			IdempotencyKey: uuid.NewString(), Channel: email, Recipient: to, Payload: []byte(`{"subject":"s","text":"t",` + members + `}`),
+		})
+		require.NoError(t, err)
+		return s.ID.String()
+	}
+	cc := send(a, "ben@example.com", `"cc":["Ann \u003cAnn@Example.com\u003e"]`)
+	reply := send(a, "cy@example.com", `"replyTo":"ann@example.com"`)
+	send(a, "dee@example.com", `"cc":["joann@example.com","ann@example.com.au","ann@example-com"]`)
+	send(a, "ann@example.com", `"bcc":["ann@example.com"]`)
+	other := send(root.tenant("other"), "ben@example.com", `"bcc":["ann@example.com"]`)
+	want := "remain in other people's jobs, for example as cc: " + reply + ", " + cc + ". Erase"
+
+	erased, err := root.queue.Erase(ctx, notifyq.EraseParams{Recipient: "ann@example.com", DryRun: true})
+	require.NoError(t, err)
+	require.Contains(t, erased.Warning, ": "+other+", "+reply+", "+cc+".")
+	a.put(person("ann", "ann@example.com"))
+	erased, err = a.Erase(ctx, "ann", op)
+	require.NoError(t, err)
+	require.Contains(t, erased.Warning, want)
+	collecting, warnings := a.queue.WithWarnings(ctx)
+	erased, err = a.queue.EraseRecipient(collecting, "ann@example.com")
+	require.NoError(t, err)
+	require.Zero(t, erased.Erased)
+	require.Contains(t, erased.Warning, want)
+	require.Contains(t, warnings(), erased.Warning)
+
+	for _, recipient := range []string{"ben@example.com", "cy@example.com"} {
+		_, err = a.queue.EraseRecipient(ctx, recipient)
+		require.NoError(t, err)
+	}
+	erased, err = a.queue.EraseRecipient(ctx, "ann@example.com")
+	require.NoError(t, err)
+	require.Zero(t, erased, "the advice removes the copies")
+}
+
+func TestSystemEraseSaysThatItsSearchForCopiesStopped(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t), t.Context()
+	for range 11 {
+		batch := make([]notifyq.Notification, 1000)
+		for i := range batch {
+			batch[i] = notifyq.Notification{IdempotencyKey: uuid.NewString(), Channel: email, Recipient: "ben@example.com", Payload: []byte(`{}`)}
+		}
+		_, err := a.queue.ScheduleMany(ctx, batch)
+		require.NoError(t, err)
+	}
+	erased, err := a.queue.EraseRecipient(ctx, "ann@example.com")
+	require.NoError(t, err)
+	require.Regexp(t, "^Only the newest jobs were searched", erased.Warning)
+}

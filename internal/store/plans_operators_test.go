@@ -29,6 +29,10 @@ func (p *planTables) operatorPlans() map[string]planned {
 		"cancel many": {sql: p.store.sql(cancelManySQL), args: []any{uuids(p.ids()), none, "actor", "reason", true}, reads: []string{queueByID, slotByID, optionsByName}},
 		"send now":    {sql: p.store.sql(sendNowSQL), args: append([]any{id, none}, by...), reads: []string{queueByID, jobByID, policyByKey, policyExpiry}},
 		"named forms": {sql: p.store.sql(namedFormsSQL), args: []any{"ann@example.com", none}, reads: []string{"notifications_named_recipient"}},
+		"copies":      {sql: p.store.sql(findCopiesOfAll), args: []any{id, none, planBatch, "ann", ""}, reads: []string{jobByID}},
+		"tenant's copies": {
+			sql: p.store.sql(findCopiesOfTenant), args: []any{id, "rare", planBatch, "ann", ""}, reads: []string{"notifications_tenant"},
+		},
 		"erase finished": {
 			sql: p.store.sql(eraseFinishedSQL), args: []any{uuids(p.ids()), []string{"key"}},
 			reads: []string{jobByID, outcomeByID, "notification_attempts_pkey", slotByID, "delivery_reports_pkey"},

@@ -175,7 +175,7 @@ type eraseUser struct {
 type erasedUser struct {
 	_ struct{} `additionalProperties:"true"`
 	wire.Erased
-	Warning string `json:"warning,omitempty" doc:"Present if there was nothing to erase"`
+	Warning string `json:"warning,omitempty" doc:"Present if there was nothing to erase, or if other people's jobs may still have an address of the user"`
 }
 
 func (s server) erase(ctx context.Context, c *route.Call) (any, error) {
@@ -189,7 +189,7 @@ func (s server) erase(ctx context.Context, c *route.Call) (any, error) {
 		return nil, err
 	}
 	done, err := s.of(c).Erase(ctx, userID(c), notifyq.Operation{Actor: c.Actor, Reason: body.Reason})
-	result := erasedUser{Erased: wire.Erased{Erased: done.Erased, Cancelled: done.Cancelled, InFlight: done.InFlight}}
+	result := erasedUser{Erased: wire.Erased{Erased: done.Erased, Cancelled: done.Cancelled, InFlight: done.InFlight}, Warning: done.Warning}
 	if unknown && done.Erased+done.InFlight == 0 {
 		result.Warning = "The user is unknown in this tenant, or was already erased."
 	}

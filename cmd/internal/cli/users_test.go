@@ -103,6 +103,18 @@ func TestUsersAreListedExportedAndErased(t *testing.T) {
 	require.Equal(t, exitNotFound, l.run(t, "users", "erase", "u42", "-reason", "r", "-yes").code)
 }
 
+func TestAnErasureNamesCopiesInOtherJobs(t *testing.T) {
+	t.Parallel()
+	l, _, _ := newLiveUsers(t)
+	copied, err := l.client.Schedule(t.Context(), notifyq.Notification{
+		Tenant: "acme", IdempotencyKey: "copied", Channel: "EMAIL", Recipient: "ben@example.com", Payload: []byte(`{"cc":["ann@example.com"]}`),
+	})
+	require.NoError(t, err)
+	want := "other people's jobs, for example as cc: " + copied.ID.String()
+	require.Contains(t, l.ok(t, "users", "erase", "u42", "-tenant", "acme", "-reason", "r", "-yes"), want)
+	require.Contains(t, l.ok(t, "erase", "ann@example.com", "-reason", "r", "-yes"), want)
+}
+
 func TestExportAndEraseNeverGuessTheUser(t *testing.T) {
 	t.Parallel()
 	l, people, _ := newLiveUsers(t)

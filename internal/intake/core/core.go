@@ -51,6 +51,8 @@ type Parts struct {
 	Rules func(policy any) (category.Rules, error)
 	// Collect adds a warning to those of notifyq.Client.WithWarnings, if ctx came from it.
 	Collect func(ctx context.Context, warning string)
+	// WarnOfCopies reports and returns the Warning of a notifyq.Erased for some recipients.
+	WarnOfCopies func(ctx context.Context, tenant *string, user string, recipients []string) string
 	// ServedChannels returns the channels of the registered workers as of a second ago, or none after an error.
 	ServedChannels func(ctx context.Context) []string
 	// KnownChannels returns the channels of the client's configuration and, unless it fails, of the registered workers.
@@ -83,6 +85,16 @@ func ActorOf(ctx context.Context) string {
 	actor, _ := ctx.Value(actorKey{}).(string)
 	return actor
 }
+
+type skipCopiesKey struct{}
+
+// SkipCopies returns a context in which an erasure does not search other people's jobs for the address.
+func SkipCopies(ctx context.Context) context.Context {
+	return context.WithValue(ctx, skipCopiesKey{}, true)
+}
+
+// SkipsCopies reports whether ctx came from [SkipCopies].
+func SkipsCopies(ctx context.Context) bool { return ctx.Value(skipCopiesKey{}) != nil }
 
 type userMaskKey struct{}
 
