@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
+	payloads "github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -74,6 +75,17 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	if err != nil {
 		return nil, err
 	}
+	rendered, err := j.renderDigest(key, items)
+	for _, name := range []string{"cc", "bcc"} {
+		has := func(it item) bool { return !payloads.IsEmpty(it.kept[name]) || !payloads.IsEmpty(it.rendered[name]) }
+		if rendered != nil && rendered[name] == nil && slices.ContainsFunc(items, has) {
+			j.add(note{text: "the digest left out its items' " + name + ", who must not see the other items"})
+		}
+	}
+	return rendered, err
+}
+
+func (j *job) renderDigest(key string, items []item) (members, error) {
 	newest := &items[len(items)-1]
 	whole := *newest.view
 	whole.items = nil

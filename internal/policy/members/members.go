@@ -2,6 +2,7 @@
 package members
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -55,6 +56,37 @@ func (f Format) Ignored(payload []byte) string {
 		return ""
 	}
 	return store.WarningIgnored + strings.Join(named, ", ")
+}
+
+// LeftOut returns the warning about the members of a digest's items that its summary lacks, or "". The summary is a valid payload.
+func LeftOut(summary []byte) string {
+	var p struct {
+		Items []struct{ Payload json.RawMessage }
+	}
+	for name, value := range strictjson.Members(summary) {
+		if name == "digest" {
+			_ = json.Unmarshal(value, &p) // the application's own member may have any form
+		}
+	}
+	var found []string
+	for _, item := range p.Items {
+		for name, value := range strictjson.Members(item.Payload) {
+			if slices.Contains(notSummarized, name) && !IsEmpty(value) && !slices.Contains(found, name) && !Has(summary, name) {
+				found = append(found, name)
+			}
+		}
+	}
+	if found == nil {
+		return ""
+	}
+	return "the digest's default summary left out its items' " + strings.Join(found, ", ")
+}
+
+var notSummarized = []string{"html", "template", "attachments", "cc", "bcc"}
+
+// IsEmpty reports whether a member's value is missing, null, or an empty string or list.
+func IsEmpty(value []byte) bool {
+	return slices.Contains([]string{"", "null", `""`, "[]"}, string(value))
 }
 
 // misspelled returns the member that name was probably meant to be, or "". A match raises a health problem, so an

@@ -65,6 +65,9 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if ignored := members.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
 		m.Warn(ignored)
 	}
+	if leftOut := members.LeftOut(d.Payload); leftOut != "" {
+		m.Warn(leftOut)
+	}
 	for i, a := range m.Attachments {
 		m.Attachments[i].Type = mediaType(a, d.Legacy)
 	}
