@@ -208,6 +208,26 @@ func TestLateDigestIsListedAtItsCreationTime(t *testing.T) {
 	require.Equal(t, digest.ID, page.Jobs[0].ID)
 }
 
+func TestReplayKeepsImportedOptOuts(t *testing.T) {
+	t.Parallel()
+	a, root := newRestorable(t)
+	out, back := person("out", "out@x.test"), person("back", "back@x.test")
+	a.put(out, back)
+	restore := a.backUp()
+	out.Preferences = []users.Preference{{Category: "news", Channel: email}}
+	back.Preferences = out.Preferences
+	a.put(out, back)
+	a.put(out) // unchanged
+	require.Equal(t, 2, a.count("outbox_events where topic = 'preference.changed'"))
+	a.prefer("back", email, true)
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+	a.notify(news("n", "out", "back"))
+	require.Equal(t, []string{"back@x.test [n]"}, a.run(0))
+}
+
 func TestReplayKeepsTheLatestChoice(t *testing.T) {
 	t.Parallel()
 	for _, restoreEvents := range []bool{true, false} {

@@ -38,10 +38,10 @@ type User struct {
 	// TimeZone is an IANA time zone, for quiet hours and Notice.Local.
 	TimeZone string
 	// Addresses has at most one address for each of up to 16 channels. An empty one is ignored.
-	// Devices are added by [Client.AddDevice].
+	// To remove all, give an empty map, because nil causes a warning. Devices are added by [Client.AddDevice].
 	Addresses map[notifyq.Channel]string
 	// Preferences are imported by [Client.Put], and follow the rules of [Client.SetPreferences]. An opt-out always applies, and
-	// an opt-in only if the user has made no choice. They cause no events. [Client.Get] does not return them.
+	// an opt-in only if the user has made no choice. They cause only restore events. [Client.Get] does not return them.
 	Preferences []Preference
 }
 
@@ -138,7 +138,12 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 		return errors.Join(refusals...)
 	}
 	slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) }) // the order of the locks
-	return c.write(ctx, "put users", func(q store.Querier) error { return c.storeUsers(ctx, q, rows) })
+	err = c.write(ctx, "put users", func(q store.Querier) error { return c.storeUsers(ctx, q, rows) })
+	if err == nil && slices.ContainsFunc(rows, func(r *userRow) bool { return r.emptied }) {
+		c.warn(ctx, "put users", "A user was stored without Addresses, so their addresses were removed and the jobs that wait for them will be cancelled. "+
+			"Always give the whole user. To remove all addresses on purpose, give an empty Addresses.")
+	}
+	return err
 }
 
 // A userRow is one user of a call to Put.
@@ -148,6 +153,7 @@ type userRow struct {
 	addresses []contact
 	choices   []Preference // those that change something
 	unchanged bool
+	emptied   bool // Addresses is nil, and the stored user has some
 	err       error
 }
 
@@ -217,6 +223,7 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 			return slices.Contains(chosen, key+" false") || p.Enabled && slices.Contains(chosen, key+" true")
 		})
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
+		r.emptied = r.Addresses == nil && len(stored) > 0
 		r.unchanged = u.Name == r.Name && u.Locale == r.Locale && u.TimeZone == r.TimeZone && len(r.choices) == 0 && len(stored) == len(r.addresses)
 		for _, a := range r.addresses {
 			r.unchanged = r.unchanged && slices.ContainsFunc(stored, func(k contact) bool { return k.channel == a.channel && k.address == a.address })
@@ -260,13 +267,26 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 			choices.add(refs[i], strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled))
 		}
 	}
-	if err = c.setAddresses(ctx, q, refs, addresses, newRefs); err == nil && choices != nil {
+	if err = c.setAddresses(ctx, q, refs, addresses, newRefs); err == nil {
+		err = c.writeImportEvents(ctx, q, rows, refs)
+	}
+	if err == nil && choices != nil {
 		err = c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant)...)
 	}
 	if err != nil || !created {
 		return err
 	}
 	return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
+}
+
+// writeImportEvents writes the restore events of imported opt-outs. An opt-in has none, because its replay would override opt-outs.
+func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []*userRow, refs []string) (err error) {
+	for i, r := range rows {
+		if optOuts := slices.DeleteFunc(slices.Clone(r.choices), func(p Preference) bool { return p.Enabled }); err == nil && len(optOuts) > 0 {
+			err = c.writePreferenceEvents(ctx, q, r.ID, uuid.MustParse(refs[i]), optOuts)
+		}
+	}
+	return err
 }
 
 // newSecret returns a user's secret in hexadecimal.

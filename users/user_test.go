@@ -36,6 +36,21 @@ func TestPutReplacesAUser(t *testing.T) {
 	require.Equal(t, 1, a.count("users"))
 }
 
+func TestPutWarnsIfOmittedAddressesAreRemoved(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	put := func(u users.User) string {
+		ctx, warnings := a.queue.WithWarnings(t.Context())
+		require.NoError(t, a.Put(ctx, u))
+		return warnings()
+	}
+	ann, onlyName := person("ann", "ann@example.com"), users.User{ID: "ann", Name: "Ann"}
+	for _, u := range []users.User{onlyName, ann, {ID: "ann", Addresses: map[notifyq.Channel]string{}}, onlyName, ann} {
+		require.Empty(t, put(u))
+	}
+	require.Contains(t, put(onlyName), "their addresses were removed")
+}
+
 func TestWritesJoinTheCallersTransaction(t *testing.T) {
 	t.Parallel()
 	for name, begin := range map[string]func(a *app) (c *users.Client, commit, rollback func() error){
