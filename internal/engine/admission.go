@@ -78,7 +78,29 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err 
 			admitted = append(admitted, j)
 		}
 	}
+	s.warnOfReserve(jobs, decisions)
 	return admitted, nil
+}
+
+// warnOfReserve logs once that a limit without a reserve has deferred a HIGH job. A limit that counts only HIGH jobs needs none.
+func (s *starter) warnOfReserve(jobs []*Job, decisions []ratelimit.Decision) {
+	if s.warnedOfReserve {
+		return
+	}
+	for _, j := range jobs {
+		if j.Priority != high && !slices.Contains(s.ordinary, j.Channel) {
+			s.ordinary = append(s.ordinary, j.Channel)
+		}
+	}
+	for i, j := range jobs {
+		deferred := j.Priority == high && !decisions[i].Admitted && !decisions[i].OverQuota
+		if deferred && slices.ContainsFunc(s.ordinary, func(other string) bool { return s.limits.LacksReserve(j.Channel, other) }) {
+			s.warnedOfReserve = true
+			s.e.log.Warn("operation.warning", "action", "apply rate limits", "jobId", j.ID, "channel", j.Channel,
+				"warning", "A recipient's rate limit deferred a HIGH job. Give each limit a reserve, so that ordinary jobs cannot delay login codes.")
+			return
+		}
+	}
 }
 
 // admitOnce runs one admission and sets the rate limit slots of admitted jobs. jobs[:canStart] are ready to start. A

@@ -27,6 +27,8 @@ type starter struct {
 	deferred        map[*Job]error // queued here while being deferred, with the deferral's error, if any
 	admissionSentAt time.Time      // when the last admission was sent
 	startLatency    time.Duration  // recent peak time from admissionSentAt to the start
+	ordinary        []string       // the channels of the jobs below HIGH that were checked against the limits
+	warnedOfReserve bool
 	rules           cachedRules
 	fast            fastAdmissions
 	tenants         tenantAdmissions

@@ -216,6 +216,11 @@ func (l *Limits) Applies(channel string) bool {
 	return slices.ContainsFunc(l.rules, func(r rule) bool { return r.counts(channel) })
 }
 
+// LacksReserve reports whether one rule counts both channels, and has no reserve although it could.
+func (l *Limits) LacksReserve(channel, other string) bool {
+	return slices.ContainsFunc(l.rules, func(r rule) bool { return r.reserve == 0 && r.max > 1 && r.counts(channel) && r.counts(other) })
+}
+
 func (r rule) counts(channel string) bool { return r.channel == "" || store.Covers(r.channel, channel) }
 
 // Key hashes a tenant and recipient key into a short reservation key that contains no readable address.
