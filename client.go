@@ -137,6 +137,7 @@ type Client struct {
 	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
 	warnedOfList      *atomic.Bool // see RecordReports
 	itemChecks        *itemChecks
+	lastLogged        *lastLogged
 
 	notice *noticeChecks // see withNotice
 }
@@ -197,7 +198,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.directory = new(atomic.Value)
 	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)])
 	c.unusedConversions, c.warnedOfList = new(sync.Map), new(atomic.Bool)
-	c.itemChecks = new(itemChecks)
+	c.itemChecks, c.lastLogged = new(itemChecks), new(lastLogged)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{

@@ -114,7 +114,7 @@ func init() {
 				}
 			},
 			ReportEvents: c.cfg.ReportEvents, Canonicals: c.suppressionAddresses, Hooked: c.hooked, MissingFiles: c.missingFiles,
-			Directory: c.directory, Templates: c.templates, KnownChannels: c.channelsInUse, WarnOfCopies: c.warnOfCopies,
+			Directory: c.directory, Templates: c.templates, KnownChannels: c.channelsInUse, WarnOfCopies: c.warnOfCopies, Warn: c.reportWarnings,
 			Wake:      func(ctx context.Context) { c.wakers.wake(ctx); c.relays.wake(ctx) },
 			Canonical: func(channel, recipient string) string { return c.suppressionAddress(Channel(channel), recipient) },
 		}

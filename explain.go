@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -268,6 +269,17 @@ func (c *Client) reportWarnings(ctx context.Context, action string, found ...str
 		list.texts = append(list.texts, slices.DeleteFunc(found, func(w string) bool { return slices.Contains(list.texts, w) })...)
 	} else if len(found) > 0 {
 		c.log.Warn("operation.warning", "action", action, "warning", strings.Join(found, " "))
+	}
+}
+
+// lastLogged has the time at which each frequent warning was last logged.
+type lastLogged struct{ withdrawn, refused, future atomic.Pointer[time.Time] }
+
+// warnSparingly always passes text to a collector, but logs it at most once a minute.
+func (c *Client) warnSparingly(ctx context.Context, action string, loggedAt *atomic.Pointer[time.Time], text string) {
+	last := loggedAt.Load()
+	if ctx.Value(warningsKey{}) != nil || (last == nil || time.Since(*last) > time.Minute) && loggedAt.CompareAndSwap(last, new(time.Now())) {
+		c.reportWarnings(ctx, action, text)
 	}
 }
 

@@ -162,11 +162,11 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 	if check == nil && tx != nil && g.target.Tenant == store.AllTenants {
 		check = invalid("tx", "must not be used with InAllTenants, because it would keep every tenant's group locked")
 	}
+	var match group.Match
 	result, err := perform(ctx, c, tx, action[groupChange]{
 		name: "change group", op: op, check: check,
-		run: func(q store.Querier) (groupChange, error) {
-			match, err := g.find(ctx, q)
-			if err != nil {
+		run: func(q store.Querier) (_ groupChange, err error) {
+			if match, err = g.find(ctx, q); err != nil {
 				return groupChange{}, err
 			}
 			var capped []string
@@ -193,6 +193,13 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			}
 		},
 	})
+	if err == nil && change == store.CancelGroup && tx == nil { // a second connection could wait for the caller's
+		bounded, cancel := context.WithTimeout(ctx, warningTimeout)
+		defer cancel()
+		if warning := match.CancelWarning(bounded, c.store, c.pool); warning != "" {
+			result.Warning, result.suspect = strings.TrimSpace(result.Warning+" "+warning), true
+		}
+	}
 	// Programs routinely cancel groups that may be gone. The result has that warning, so the log needs only probable mistakes.
 	routine := change == store.CancelGroup && !result.suspect && ctx.Value(warningsKey{}) == nil
 	if result.Warning != "" && !routine {

@@ -174,7 +174,7 @@ type Job struct {
 	Reason         string // a Reason constant, or the reason supplied by an operator
 	ProviderID     string // message ID assigned by the provider
 	Provider       string // name of the provider last called, if the channel has several
-	Warning        string // see [Receipt]; a pending job has one if no worker serves its channel, and a new digest item if it expires too soon
+	Warning        string // see [Receipt]; a pending job has one if no worker serves its channel, and a result of Schedule after a probable mistake
 	LockedBy       string // ID of the worker that holds the lease; informational only
 	LeasedUntil    time.Time
 	SentAt         time.Time

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -252,6 +253,7 @@ func (c *Client) CancelMany(ctx context.Context, p CancelParams) (done Cancelled
 		if done.Count+done.InboxItems == 0 {
 			t.Unmatched = resolved
 		}
+		t.Exact = resolved
 		c.warn(ctx, "cancel", t)
 	}
 	if err == nil {
@@ -345,8 +347,19 @@ func (c *Client) cancelFilter(p *CancelParams) (f store.Filter, err error) {
 	return c.filter(&p.Filter)
 }
 
+// warnOfFutureJobs warns if a filter for old jobs matches one whose time has not come. A recent Until is the time of a dry run.
+func (c *Client) warnOfFutureJobs(ctx context.Context, f *ListParams, jobs []store.Job) {
+	now := time.Now()
+	forOldJobs := !f.Until.IsZero() && now.Sub(f.Until) > 15*time.Minute && f.Since.IsZero() && f.ScheduledUntil.IsZero() && f.Group == ""
+	if forOldJobs && slices.ContainsFunc(jobs, func(j store.Job) bool { return j.ScheduledAt.After(now) && j.FallbackFor == uuid.Nil }) {
+		c.warnSparingly(ctx, "cancel", &c.lastLogged.future, "Some of these jobs are scheduled for the future, because Until compares creation times. "+
+			"To select only stale jobs, use ScheduledUntil (CLI: -scheduled-until).")
+	}
+}
+
 // cancelJobs cancels or counts jobs, and adds their number to done.
 func (c *Client) cancelJobs(ctx context.Context, p *CancelParams, tenant *string, jobs []store.Job, done *Cancelled) error {
+	c.warnOfFutureJobs(ctx, &p.Filter, jobs)
 	if p.DryRun {
 		done.Count += len(jobs)
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -84,19 +85,21 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 	if err != nil {
 		return Redriven{}, err
 	}
-	var done Redriven
+	var total store.RedriveCount
 	var after uuid.UUID
-	for done.Retried < p.Limit {
-		retried, last, err := c.redriveSome(ctx, &bulk, after, p.Limit-done.Retried, p.Operation)
-		if err != nil && done.Retried == 0 {
+	for total.Jobs < p.Limit {
+		retried, last, err := c.redriveSome(ctx, &bulk, after, p.Limit-total.Jobs, p.Operation)
+		if err != nil && total.Jobs == 0 {
 			return Redriven{}, databaseError("redrive", err)
 		}
 		if err != nil || last == uuid.Nil {
 			break
 		}
-		done.Retried, after = done.Retried+retried, last
+		total.Add(retried)
+		after = last
 	}
-	done.Remaining = c.store.RedrivableLeft(ctx, c.pool, &bulk)
+	c.warn(ctx, "redrive", diagnose.Target{Evident: duplicateWarning(total)})
+	done := Redriven{Retried: total.Jobs, Remaining: c.store.RedrivableLeft(ctx, c.pool, &bulk)}
 	c.log.Info("jobs.redriven", "status", cmp.Or(p.Status, StatusDeadLettered), "retried", done.Retried, "remaining", done.Remaining,
 		"byRecipient", p.Recipient != "", "actor", p.Operation.Actor)
 	if done.Retried > 0 {
@@ -105,9 +108,17 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 	return done, nil
 }
 
+func duplicateWarning(n store.RedriveCount) string {
+	if n.MayBeDelivered == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of these jobs may already have been delivered, because an attempt had an unknown outcome. "+
+		"A redrive sends them again, even if they are at-most-once.", n.MayBeDelivered)
+}
+
 // redriveSome redrives up to limit jobs with IDs above after. It returns the count and the last ID tried, or uuid.Nil
 // if no jobs remain.
-func (c *Client) redriveSome(ctx context.Context, bulk *store.Bulk, after uuid.UUID, limit int, op Operation) (retried int, last uuid.UUID, err error) {
+func (c *Client) redriveSome(ctx context.Context, bulk *store.Bulk, after uuid.UUID, limit int, op Operation) (retried store.RedriveCount, last uuid.UUID, err error) {
 	found, err := c.store.Redrivable(ctx, c.pool, bulk, after, limit)
 	if err == nil && len(found) == 0 && after == uuid.Nil { // report a read-only database even if nothing matches
 		err = c.inTx(ctx, func(q store.Querier) error {
@@ -116,7 +127,7 @@ func (c *Client) redriveSome(ctx context.Context, bulk *store.Bulk, after uuid.U
 		})
 	}
 	if err != nil || len(found) == 0 {
-		return 0, uuid.Nil, err
+		return retried, uuid.Nil, err
 	}
 	err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 		last = found[limit-1]
@@ -249,22 +260,24 @@ const countingFor = 2 * time.Second
 // StartRedrive counts the jobs that match p and starts a background redrive, which workers carry out. Use
 // [Client.GetRedrive] to follow its progress.
 func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redrive, error) {
-	r, err := c.startRedrive(ctx, p)
-	if err == nil {
-		c.warn(ctx, "start a redrive", c.target(p.Tenant, p.Channel))
-	}
-	return r, err
-}
-
-func (c *Client) startRedrive(ctx context.Context, p StartRedriveParams) (Redrive, error) {
 	r, err := c.newRedrive(ctx, &p)
 	if err != nil {
 		return Redrive{}, err
 	}
-	if r.Total, r.More, err = c.store.CountChosen(ctx, c.pool, &r.Choice, countingFor); err != nil {
+	count, more, err := c.store.CountChosen(ctx, c.pool, &r.Choice, countingFor)
+	if err != nil {
 		return Redrive{}, databaseError("start a redrive", err)
 	}
+	r.Total, r.More = count.Jobs, more
+	target := c.target(p.Tenant, p.Channel)
+	target.Evident = duplicateWarning(count)
+	if p.Channel != "" {
+		target.Exact = store.Filter{
+			Tenant: r.Tenant, Channel: &r.Channel, Status: &r.Status, RecipientKeys: r.RecipientKeys, Created: r.Created, Error: r.ErrorFilter,
+		}
+	}
 	if p.DryRun {
+		c.warn(ctx, "start a redrive", target)
 		r.State = string(RedriveCounted)
 		return c.redriveFromRow(&r), nil
 	}
@@ -280,6 +293,7 @@ func (c *Client) startRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 		},
 		done: func(r Redrive) {
 			c.log.Info("redrive.started", "redriveId", r.ID, "total", r.Total, "actor", p.Operation.Actor)
+			c.warn(ctx, "start a redrive", target)
 		},
 		wakes: c.redrives,
 	})

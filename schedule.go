@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -33,7 +35,7 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	}
 	large := len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload)
 	if large || n.Replace || n.Sensitive || n.Fallback != nil { // these would delay a shared transaction
-		return single(c.ScheduleMany(ctx, []Notification{n}))
+		return single(c.scheduleMany(ctx, []Notification{n}))
 	}
 	c, err := c.withSenders(ctx, c.pool, []Notification{n})
 	if err != nil {
@@ -41,7 +43,7 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	}
 	job, err := c.newJob(n)
 	if err != nil && job.Key != "" { // it may be a replay
-		return single(c.ScheduleMany(ctx, []Notification{n}))
+		return single(c.scheduleMany(ctx, []Notification{n}))
 	}
 	if err != nil {
 		return Scheduled{Err: err}, err
@@ -70,18 +72,25 @@ func single(many []Scheduled, err error) (Scheduled, error) {
 // The client notices the commit in the background and wakes the workers. If tx stays open for five more seconds, or the
 // process exits right after the commit, workers find the job at their next poll; see [Client.Wake] and [Client.WakeTx].
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
-	return single(c.ScheduleManyTx(ctx, tx, []Notification{n}))
+	return single(c.scheduleIn(ctx, pgxTx(tx), []Notification{n}))
 }
 
 // ScheduleSQLTx is like [Client.ScheduleTx] but takes a database/sql transaction. The job exists if and only if tx
 // commits.
 func (c *Client) ScheduleSQLTx(ctx context.Context, tx SQLTx, n Notification) (Scheduled, error) {
-	return single(c.ScheduleManySQLTx(ctx, tx, []Notification{n}))
+	return single(c.scheduleIn(ctx, sqlTx(tx), []Notification{n}))
 }
 
 // ScheduleMany enqueues up to 10,000 notifications in one transaction and returns their results in the same order. If
-// an item is rejected, its Err field is set; the other items are still stored.
+// an item is rejected, its Err field is set; the other items are still stored. A warning counts the rejected items;
+// see [Client.WithWarnings].
 func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
+	results, err := c.scheduleMany(ctx, ns)
+	c.warnOfRefusals(ctx, results)
+	return results, err
+}
+
+func (c *Client) scheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
 	if anyReplaces(ns) { // the cancellations must commit with the new jobs
 		return c.scheduleIn(ctx, ownTx, ns)
 	}
@@ -96,12 +105,18 @@ func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 
 // ScheduleManyTx is like [Client.ScheduleMany] but runs in tx; see [Client.ScheduleTx].
 func (c *Client) ScheduleManyTx(ctx context.Context, tx pgx.Tx, ns []Notification) ([]Scheduled, error) {
-	return c.scheduleIn(ctx, pgxTx(tx), ns)
+	results, err := c.scheduleIn(ctx, pgxTx(tx), ns)
+	if _, notice := tx.(*store.Unit); !notice { // Notify handles each refusal itself
+		c.warnOfRefusals(ctx, results)
+	}
+	return results, err
 }
 
 // ScheduleManySQLTx is like [Client.ScheduleManyTx] but takes a database/sql transaction.
 func (c *Client) ScheduleManySQLTx(ctx context.Context, tx SQLTx, ns []Notification) (results []Scheduled, err error) {
-	return c.scheduleIn(ctx, sqlTx(tx), ns)
+	results, err = c.scheduleIn(ctx, sqlTx(tx), ns)
+	c.warnOfRefusals(ctx, results)
+	return results, err
 }
 
 func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification) ([]Scheduled, error) {
@@ -117,9 +132,58 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 				b.WakeAfterCommit(ctx)
 			}
 			all, err := c.allScheduled(results, err)
+			for i := range all {
+				if ns[i].Replace && results[i].Replayed && wasWithdrawn(results[i].Existing) {
+					all[i].Job.Warning = withdrawnWarning
+					c.warnSparingly(ctx, "schedule", &c.lastLogged.withdrawn, withdrawnWarning)
+				}
+			}
 			return all, cmp.Or(err, c.warnOfExpiringItems(ctx, q, all))
 		},
 	})
+}
+
+const withdrawnWarning = "The idempotency key belongs to a job that was cancelled or replaced, so nothing was scheduled or replaced. " +
+	"Unless this request is a late retry, repeat it with a new key."
+
+// wasWithdrawn reports whether j, which may be nil, was cancelled or replaced. An operator's reason can be any text.
+func wasWithdrawn(j *store.Job) bool {
+	handled := []string{ReasonDigested, ReasonFallbackStarted, ReasonSuppressed}
+	return j != nil && (j.Withdrawn != "" || j.Status == store.StatusCancelled && !slices.Contains(handled, j.Reason))
+}
+
+// warnOfRefusals counts the rejected items of a batch by their HTTP error codes, because the call itself succeeds.
+func (c *Client) warnOfRefusals(ctx context.Context, results []Scheduled) {
+	counts, total := map[string]int{}, 0
+	for i := range results {
+		if err := results[i].Err; err != nil {
+			counts[refusalCode(err)]++
+			total++
+		}
+	}
+	if total == 0 {
+		return
+	}
+	var parts []string
+	for _, code := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprint(counts[code], " ", code))
+	}
+	c.warnSparingly(ctx, "schedule", &c.lastLogged.refused,
+		fmt.Sprintf("The batch did not store %d of its %d notifications: %s. Each result has its error.", total, len(results), strings.Join(parts, ", ")))
+}
+
+func refusalCode(err error) string {
+	switch {
+	case errors.Is(err, ErrKeyReused):
+		return "idempotency_key_reused"
+	case errors.Is(err, ErrBacklogFull):
+		return "backlog_full"
+	case errors.Is(err, ErrCapReached):
+		return "cap_reached"
+	case errors.Is(err, ErrTenantPurging):
+		return "tenant_purging"
+	}
+	return "invalid_request"
 }
 
 func anyReplaces(ns []Notification) bool {

@@ -147,6 +147,13 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 		done: func(Suppression) {
 			var t diagnose.Target
 			ss.addTarget(&t, &s)
+			if e.Address != "" {
+				t.Exact = store.Filter{Channel: &e.Channel, RecipientKey: new(ss.c.recipientKey(s.Channel, s.Address))}
+				if !e.AllTenants {
+					t.Exact.Tenant = &e.Tenant
+				}
+				t.Entry = store.SuppressionFilter{Tenant: t.Exact.Tenant, Addresses: []string{e.Address}}
+			}
 			ss.c.warn(ctx, "add suppression", t)
 		},
 	})
@@ -412,6 +419,7 @@ func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int,
 // Remove deletes the matching entries and returns their number. f must have an ID, an Address, or Since and a Reason.
 // Jobs that were already suppressed stay cancelled. Removing an opt-out by ID or Address causes a [TopicSuppressionRemoved]
 // event. For a stored user's opt-out, that also resets the preference. A removal by time leaves those.
+// To clear a bounce and keep the opt-outs, set Reason.
 func (ss Suppressions) Remove(ctx context.Context, f SuppressionFilter, op Operation) (removed int, err error) {
 	return ss.remove(ctx, ownTx, &f, op)
 }
@@ -431,10 +439,12 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 	if err == nil && f.ID == uuid.Nil && f.Address == "" && (f.Since.IsZero() || f.Reason == "") {
 		err = invalid("Address", "is required, except to remove one type of entry since a given time")
 	}
-	return perform(ctx, ss.c, tx, action[int]{
+	var optOuts int
+	removed, err := perform(ctx, ss.c, tx, action[int]{
 		name: "remove suppressions", op: op, check: err,
 		run: func(q store.Querier) (int, error) {
-			removal := store.Removal{SuppressionFilter: filter, Event: ss.c.cfg.ReportEvents}
+			optOuts = 0 // the transaction may be retried
+			removal := store.Removal{SuppressionFilter: filter, Event: ss.c.cfg.ReportEvents, OptOuts: &optOuts}
 			for _, number := range filter.Addresses {
 				removal.Nationals = append(removal.Nationals, address.Nationals(cmp.Or(filter.Channel, string(ChannelSMS)), number)...)
 			}
@@ -443,6 +453,7 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 				return 0, err
 			}
 			chosen, err := ss.c.store.RemoveUserOptOuts(ctx, q, removal)
+			optOuts += chosen
 			if removed += chosen; err != nil || removed == 0 {
 				return 0, err
 			}
@@ -454,6 +465,11 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 			}
 		},
 	})
+	if err == nil && optOuts > 0 && f.ID == uuid.Nil && f.Reason == "" && f.Category == "" {
+		ss.c.reportWarnings(ctx, "remove suppressions", fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
+			"If that was a mistake, add them again. To remove only a bounce, give the type bounce.", optOuts))
+	}
+	return removed, err
 }
 
 // Subscription is the subject of an unsubscribe link: one recipient's notifications of a category.

@@ -394,6 +394,7 @@ func (c *Client) DeleteBudget(ctx context.Context, channel Channel, op Operation
 
 func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op Operation, check error) error {
 	name := string(channel)
+	target := diagnose.Target{Channels: []string{name}, Covering: true, Budget: name}
 	_, err := perform(ctx, c, ownTx, action[none]{
 		name: "change budget", op: op, wakes: c.wakers,
 		check: cmp.Or(c.checkWhole("a budget covers all tenants"), checkChannel("Channel", channel), check),
@@ -411,12 +412,13 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			case b.Daily > 0:
 				budgets[name] = store.Quota{Daily: b.Daily, Reserve: b.Reserve}
 			}
+			target.Budgets = slices.Collect(maps.Keys(budgets))
 			return none{}, c.store.SetBudgets(ctx, q, budgets, name, store.By(op))
 		},
 		done: func(none) {
 			c.log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
 			if b.Daily > 0 {
-				c.warn(ctx, "set budget", diagnose.Target{Channels: []string{name}, Covering: true})
+				c.warn(ctx, "set budget", target)
 			}
 		},
 	})

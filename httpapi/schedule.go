@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -95,20 +96,20 @@ func (a *apiHandler) scheduleBatch(ctx context.Context, c *call) (reply, error) 
 		return reply{}, err
 	}
 	results := make([]resultBody, len(items))
-	notifications, indexes := make([]notifyq.Notification, 0, len(items)), make([]int, 0, len(items))
+	// An unreadable item stays empty. The client refuses it too, so its warning counts every refusal.
+	notifications, unreadable := make([]notifyq.Notification, len(items)), make([]error, len(items))
 	for i, item := range items {
 		if c.checkItems {
-			if err := checkItem(item); err != nil {
-				results[i] = refusedResult(err)
+			if unreadable[i] = checkItem(item); unreadable[i] != nil {
 				continue
 			}
 		}
 		n, broken := a.decodeNotification("notification", item)
 		if broken != nil {
-			results[i] = refusedResult(invalidFields(broken))
+			unreadable[i] = invalidFields(broken)
 			continue
 		}
-		notifications, indexes = append(notifications, n), append(indexes, i)
+		notifications[i] = n
 	}
 	scheduled, err := c.client.ScheduleMany(ctx, notifications)
 	if err != nil {
@@ -116,11 +117,11 @@ func (a *apiHandler) scheduleBatch(ctx context.Context, c *call) (reply, error) 
 	}
 	for i := range scheduled {
 		s := &scheduled[i]
-		if s.Err != nil {
-			results[indexes[i]] = refusedResult(s.Err)
+		if err := cmp.Or(unreadable[i], s.Err); err != nil {
+			results[i] = refusedResult(err)
 			continue
 		}
-		results[indexes[i]] = resultBody{ID: s.ID.String(), Replayed: &s.Replayed, Replaced: s.Replaced, InFlight: s.InFlight}
+		results[i] = resultBody{ID: s.ID.String(), Replayed: &s.Replayed, Replaced: s.Replaced, InFlight: s.InFlight}
 	}
 	return reply{body: resultsBody{Results: results}}, nil
 }

@@ -179,6 +179,7 @@ type consent struct {
 	undecided   bool
 	active      bool   // in a plain status column, which a list of blocks can have too
 	decisive    bool   // the columns would show an opt-out, so the row is not one without them
+	untyped     bool   // neither the row nor the import names a reason
 	date        string // of the block
 	changed     string // the date of the latest change of consent
 	diagnostics []string

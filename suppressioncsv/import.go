@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
 	"github.com/notifyq/notifyq/recipients"
 )
@@ -72,11 +73,15 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 	added, err := client.Suppressions().AddMany(ctx, f.entries, o.Operation)
 	switch f.result.Added = added; {
 	case errors.Is(err, errDryRun):
-		return f.result, nil
-	case err == nil, errors.Is(err, notifyq.ErrCapReached):
-		return f.result, err
+		err = nil
+	case err != nil && !errors.Is(err, notifyq.ErrCapReached):
+		return Result{}, atLine(f.rows.Line, err)
 	}
-	return Result{}, atLine(f.rows.Line, err)
+	if f.untyped > 0 {
+		core.Of(client).Warn(ctx, "import suppressions", fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
+			"which also blocks essential messages such as login codes. Set a type for the import, such as bounce or unsubscribe.", f.untyped))
+	}
+	return f.result, err
 }
 
 func (o *Options) check() error {
@@ -93,6 +98,7 @@ type file struct {
 	options Options
 	rows    *spreadsheet.Reader
 	result  Result
+	untyped int // rows that became manual because they have no reason
 
 	activeLine int  // the first row that was skipped because its status is "active"
 	otherState bool // a row's status was something else
@@ -149,11 +155,15 @@ func (f *file) next() (notifyq.Suppression, error) {
 		}
 		f.result.Rows++
 		s, err := f.parse(cells)
-		if err != nil || s.Reason != "" && (s.ExpiresAt.IsZero() || s.ExpiresAt.After(time.Now())) {
+		if err != nil || s.Reason != "" && !expired(&s) {
 			return s, err
 		}
 		f.result.Skipped++
 	}
+}
+
+func expired(s *notifyq.Suppression) bool {
+	return !s.ExpiresAt.IsZero() && !s.ExpiresAt.After(time.Now())
 }
 
 func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }

@@ -53,6 +53,7 @@ func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 	named, deliverable = cmp.Or(v.named, named), deliverable || v.soft
 	if reasons != nil && cmp.Or(reasons...) == "" {
 		reasons = []notifyq.SuppressionReason{cmp.Or(named, o.Reason, r.unexplainedBlock(status))}
+		v.untyped = named == "" && o.Reason == ""
 		deliverable = deliverable && v.stated == nil // a vendor may block an address after repeated soft bounces
 	}
 	if named != "" && !lifted {
@@ -60,6 +61,7 @@ func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 	}
 	if reasons == nil && !v.decisive && !deliverable {
 		reason, err := r.defaultReason(o.Reason, status)
+		v.untyped = o.Reason == ""
 		if reason != notifyq.SuppressionBounce || o.Reason == "" {
 			return reason, v, err
 		}

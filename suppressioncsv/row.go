@@ -63,6 +63,9 @@ func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
 	if s.ExpiresAt, ok = parseTime(r.value(colExpires)); !ok {
 		return s, invalid("ExpiresAt", "must be an unambiguous time, such as 2030-01-31T12:00:00Z")
 	}
+	if v.untyped && reason == notifyq.SuppressionManual && !expired(&s) {
+		f.untyped++
+	}
 	if reason == notifyq.SuppressionUnsubscribe {
 		v.date = cmp.Or(v.date, v.changed)
 	}

@@ -46,6 +46,13 @@ type Target struct {
 	Policy store.PolicyKey
 	// Evident is a warning that needs no lookup, and that every caller may see.
 	Evident string
+	// Exact selects the jobs that the action covers. Their channel's subchannels are searched for similar jobs.
+	Exact store.Filter
+	// Entry selects a new suppression, whose channel's subchannels may have the same one.
+	Entry store.SuppressionFilter
+	// Budget is a channel that got a budget, and Budgets are all that have one.
+	Budget  string
+	Budgets []string
 	// Group is the group of a filter that matched nothing.
 	Group store.GroupKey
 	// User is the user of a filter that matched nothing.
@@ -70,6 +77,15 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 		var served []string
 		if served, err = r.Store.ServedChannels(ctx, r.Pool); err == nil {
 			all = append(all, channelWarnings(t, served)...)
+		}
+	}
+	for _, check := range []func(context.Context, *Target) (string, error){r.subchannelWarning, r.fallbackWarning} {
+		var warning string
+		if err == nil {
+			warning, err = check(ctx, &t)
+		}
+		if warning != "" {
+			all = append(all, warning)
 		}
 	}
 	if err == nil && t.Resumed != "" {
@@ -103,6 +119,59 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 		all = append(all, fmt.Sprintf("The category %q has a separate policy, because names are case-sensitive.", policies[i].Category))
 	}
 	return all, err
+}
+
+// subchannelWarning names a subchannel with jobs that the action would cover if they were on its own channel.
+func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error) {
+	if t.Exact.Channel == nil {
+		return "", nil
+	}
+	name, jobs, entry := *t.Exact.Channel, t.Exact, t.Entry
+	served, err := r.Store.ServedChannels(ctx, r.Pool)
+	if err != nil || !slices.Contains(served, name) && slices.Contains(t.Channels, name) { // channelWarnings reports that
+		return "", err
+	}
+	for _, sub := range served {
+		if sub == name || !store.Covers(name, sub) {
+			continue
+		}
+		jobs.Channel, entry.Channel = &sub, sub
+		page, err := r.Store.List(ctx, r.Pool, jobs, uuid.Max, 1, categoryScanTime)
+		var covered []store.Suppression
+		if err == nil && len(page.Jobs) > 0 && entry.Addresses != nil {
+			covered, err = r.Store.ListSuppressions(ctx, r.Pool, entry, store.Mark{}, 1)
+		}
+		if err != nil {
+			return "", err
+		}
+		if len(page.Jobs) > 0 && len(covered) == 0 {
+			return fmt.Sprintf("This covers the channel %q, but not its subchannel %q, which also has such jobs.", name, sub), nil
+		}
+	}
+	return "", nil
+}
+
+// fallbackWarning reports that a used budget would turn a channel's jobs into unlimited text messages. A fallback on another
+// channel usually costs less than its primary.
+func (r Reader) fallbackWarning(ctx context.Context, t *Target) (string, error) {
+	isBudgeted := func(channel string) bool {
+		return slices.ContainsFunc(t.Budgets, func(name string) bool { return store.Covers(name, channel) })
+	}
+	if t.Budget == "" || isBudgeted("SMS") {
+		return "", nil
+	}
+	page, err := r.Store.List(ctx, r.Pool, store.Filter{}, uuid.Max, maxCategoryScan, categoryScanTime)
+	isPrimary := map[uuid.UUID]bool{}
+	for i := range page.Jobs {
+		isPrimary[page.Jobs[i].ID] = store.Covers(t.Budget, page.Jobs[i].Channel)
+	}
+	for i := range page.Jobs {
+		if j := &page.Jobs[i]; isPrimary[j.FallbackFor] && store.Covers("SMS", j.Channel) && !isBudgeted(j.Channel) {
+			return fmt.Sprintf("Recent %s jobs have fallbacks on %s, which has no budget. A fallback also starts while its primary waits for a budget.",
+				t.Budget, j.Channel), err
+		}
+	}
+	return "", err
 }
 
 // categorySpelling returns f's category in another case, as a job that matches the rest of f or a default policy has it, or "".

@@ -159,15 +159,16 @@ update @redrives r
 const findMatchingSQL = bulkSQL + `, page as materialized (
     select x.id from {walk} limit $7
 ), found as materialized (
-    select page.id, f.error, f.error_code
+    select page.id, f.error, f.error_code, f.may_be_delivered
       from page
-     cross join lateral (select case when $11 then left(o.last_error, $12::integer) end as error, o.error_code
+     cross join lateral (select case when $11 then left(o.last_error, $12::integer) end as error, o.error_code,
+                                $10::timestamptz is null and ` + mayBeDeliveredSQL + ` as may_be_delivered
                            from @notification_outcomes o join @notifications n on n.id = any(array[o.id])
                           where o.id = page.id and ($8::text is null or n.channel = $8) and ($9::timestamptz is null or o.finished_at < $9)
                             and ($10::timestamptz is null or o.finished_at <= $10) and` + redrivableSQL + ` offset 0) f
 )
 select (select count(*) from page), (select max(id::text)::uuid from page), coalesce(array_agg(f.id), '{}'), coalesce(array_agg(coalesce(f.error, '')), '{}'),
-       coalesce(array_agg(coalesce(f.error_code, '')), '{}')
+       coalesce(array_agg(coalesce(f.error_code, '')), '{}'), coalesce(array_agg(f.may_be_delivered), '{}')
   from found f`
 
 // scanResult is the result of one scan: n entries up to last, and the matching jobs, oldest first.
@@ -175,6 +176,8 @@ type scanResult struct {
 	n      int
 	last   uuid.UUID
 	chosen []uuid.UUID
+	// mayBeDelivered counts such jobs in chosen. A worker's scan, which has a time, skips the count.
+	mayBeDelivered int
 }
 
 // chosen returns the SQL and arguments to scan up to limit entries after an ID for jobs that finished by the given
@@ -194,20 +197,24 @@ func (c *Choice) readScan(row pgx.Row) (found scanResult, err error) {
 	var last pgtype.UUID
 	var ids []pgtype.UUID
 	var failures, codes []string
-	if err := row.Scan(&found.n, &last, &ids, &failures, &codes); err != nil {
+	var mayBeDelivered []bool
+	if err := row.Scan(&found.n, &last, &ids, &failures, &codes, &mayBeDelivered); err != nil {
 		return found, err
 	}
 	found.last = last.Bytes
 	for i, id := range ids {
 		if c.Created.contains(id.Bytes) && c.matches(failures[i], codes[i]) {
 			found.chosen = append(found.chosen, id.Bytes)
+			if mayBeDelivered[i] {
+				found.mayBeDelivered++
+			}
 		}
 	}
 	return found, nil
 }
 
 // CountChosen counts matching jobs within a time limit. more reports whether the count is incomplete.
-func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, within time.Duration) (total int, more bool, err error) {
+func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, within time.Duration) (total RedriveCount, more bool, err error) {
 	began, after := time.Now(), uuid.Nil
 	for entries := searchBatch; time.Since(began) < within; {
 		var found scanResult
@@ -223,9 +230,9 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 			entries = max(1, entries/10)
 			continue
 		case err != nil:
-			return 0, false, err
+			return RedriveCount{}, false, err
 		}
-		if total += len(found.chosen); found.n < entries {
+		if total.Add(RedriveCount{len(found.chosen), found.mayBeDelivered}); found.n < entries {
 			return total, false, nil
 		}
 		after = found.last

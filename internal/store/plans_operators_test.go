@@ -119,13 +119,14 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 		ended = "notification_outcomes_tenant_status"
 	}
 	choice := Choice{Bulk: Bulk{Status: StatusDeadLettered, Tenant: tenant, RecipientKeys: []RecipientKey{{Key: "hot"}}}, Channel: "EMAIL", ErrorFilter: ErrorFilter{Kind: "x"}}
-	found, foundArgs := p.store.chosen(&choice, time.Now(), anID, planBatch)
+	found, foundArgs := p.store.chosen(&choice, time.Time{}, anID, planBatch)
 	failures, failureArgs := p.store.latestFailures(tenant, StatusFailed, planBatch)
 	id := pgUUID(uuid.Nil)
 	of := " of " + tenantName(tenant)
 	return map[string]planned{
 		"find chosen" + of: {
-			sql: found, args: foundArgs, reads: []string{policyByKey, policyExpiry, ended, outcomeByID, jobByID}, bounds: map[string]string{ended: "ROW(status, id) > ROW("},
+			sql: found, args: foundArgs, reads: []string{policyByKey, policyExpiry, ended, outcomeByID, jobByID, "notification_attempts_pkey"},
+			bounds: map[string]string{ended: "ROW(status, id) > ROW("},
 		},
 		"latest failures" + of: {sql: failures, args: failureArgs, reads: []string{policyByKey, policyExpiry, ended, jobByID, outcomeByID}},
 		"redrive step" + of: {

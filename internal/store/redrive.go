@@ -19,6 +19,19 @@ const sendableSQL = `n.erased_at is null and n.sensitive is null and n.withdrawn
 const canRequeueSQL = `o.reason is distinct from 'expired' and ` + jobUnexpiredSQL + `
        and ` + sendableSQL + ` and o.redrive_count < {max_redrives}`
 
+// mayBeDeliveredSQL is true if the job with outcome o may have reached its recipient. A replayed dead letter has no attempt.
+const mayBeDeliveredSQL = `(o.reason is not distinct from 'ambiguous'
+       or exists (select from @notification_attempts a where a.id = o.id and ` + ambiguousClassSQL + ` and ` + unknownAttemptSQL + ` offset 0))`
+
+// RedriveCount counts the jobs of a bulk redrive.
+type RedriveCount struct{ Jobs, MayBeDelivered int }
+
+// Add adds other to c.
+func (c *RedriveCount) Add(other RedriveCount) {
+	c.Jobs += other.Jobs
+	c.MayBeDelivered += other.MayBeDelivered
+}
+
 // selectFinishedSQL selects what a redrive copies to the queue. A job stays with a provider that may have accepted it. Earlier
 // releases store no effect, so that applies to all their dead letters. chr(64) is routingMark, which would be expanded to the schema.
 const selectFinishedSQL = `
@@ -33,7 +46,7 @@ const selectFinishedSQL = `
 // requeueSQL deletes the outcomes of the jobs in paced and requeues the jobs. paced adds due and paced_by to
 // selectFinishedSQL.
 const requeueSQL = `gone as (
-    delete from @notification_outcomes o using paced where o.id = any(array[paced.id]) returning o.id
+    delete from @notification_outcomes o using paced where o.id = any(array[paced.id]) returning o.id, o.reason
 ), back as (
     insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
                                      redrive_count, last_redriven_at, first_attempt_at, last_error, error_code, provider, subqueue, updated_at, paced_by)
@@ -120,20 +133,20 @@ with chosen as materialized (` + selectFinishedSQL + `
     select {operation_id}, 'redrive_many', $2, $8, $9, count(*), case when $7::bigint > 0 then max(due) + $7::bigint * interval '1 microsecond' end
       from paced having count(*) > 0
 )
-select count(*) from gone`)
+select count(*), count(*) filter (where ` + mayBeDeliveredSQL + `) from gone o`)
 
 // Serializes rate-limited calls in one scope. Two concurrent calls would otherwise double the rate.
 var lockRedriveRateSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ pace ' || coalesce($1::text, '*'), 0))`)
 
 // RedriveMany requeues the given jobs that are still redrivable and returns their number.
-func (s *Store) RedriveMany(ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, by By) (retried int, err error) {
+func (s *Store) RedriveMany(ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, by By) (retried RedriveCount, err error) {
 	if bulk.Every > 0 {
 		if _, err = q.Exec(ctx, s.sql(lockRedriveRateSQL), bulk.Tenant); err != nil {
-			return 0, err
+			return retried, err
 		}
 	}
 	args := append(bulk.scope(), uuids(jobs), micros(bulk.Every), by.Actor, by.Reason)
-	err = q.QueryRow(ctx, s.sql(redriveManySQL), args...).Scan(&retried)
+	err = q.QueryRow(ctx, s.sql(redriveManySQL), args...).Scan(&retried.Jobs, &retried.MayBeDelivered)
 	return retried, err
 }
 

@@ -442,6 +442,14 @@ type Removal struct {
 	Event bool
 	// Silent writes no event at all, because the address stays unsubscribed.
 	Silent bool
+	// OptOuts, if set, counts the opt-outs that were removed by ID or address.
+	OptOuts *int
+}
+
+func (r *Removal) countOptOuts(n int) {
+	if r.OptOuts != nil {
+		*r.OptOuts += n
+	}
 }
 
 func (r *Removal) time() time.Time { return cmp.Or(r.At, time.Now()) }
@@ -498,6 +506,7 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n
 			optOuts = append(optOuts, e)
 		}
 	}
+	r.countOptOuts(len(optOuts))
 	if err == nil && !r.Silent {
 		err = s.writeSuppressionChanges(ctx, q, gone, true)
 	}

@@ -74,6 +74,7 @@ func (s *session) suggestStatus(ctx context.Context, r api.StartRedrive) {
 	if r.Status = map[string]string{"DEAD_LETTERED": "FAILED", "FAILED": "DEAD_LETTERED"}[r.Status]; r.Status == "" {
 		return
 	}
+	s.onWarning = nil // it would be about the jobs in the other status
 	var counted redrive
 	if _, err := s.post(ctx, "/redrives", r, &counted); err == nil && counted.Total > 0 {
 		s.warn("With -status " + r.Status + ", the filters match " + counted.jobs(r.Status) + ".")

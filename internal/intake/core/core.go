@@ -53,6 +53,8 @@ type Parts struct {
 	Collect func(ctx context.Context, warning string)
 	// WarnOfCopies reports and returns the Warning of a notifyq.Erased for some recipients.
 	WarnOfCopies func(ctx context.Context, tenant *string, user string, recipients []string) string
+	// Warn is like Collect, but logs a warning that nobody collects.
+	Warn func(ctx context.Context, action string, warnings ...string)
 	// ServedChannels returns the channels of the registered workers as of a second ago, or none after an error.
 	ServedChannels func(ctx context.Context) []string
 	// KnownChannels returns the channels of the client's configuration and, unless it fails, of the registered workers.

@@ -74,8 +74,10 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j), j.User != ""}
 		v, known := verdicts[k]
 		found := policies[Key(j.Tenant, j.Category)]
-		if !strings.Contains(j.Warning, found.warning) { // a job can pass the gate twice
-			j.Warning = strings.TrimPrefix(j.Warning+"; "+found.warning, "; ")
+		for _, warning := range []string{found.warning, found.policy.skippedRules(j.Claimed)} {
+			if !strings.Contains(j.Warning, warning) { // a job can pass the gate twice
+				j.Warning = strings.TrimPrefix(j.Warning+"; "+warning, "; ")
+			}
 		}
 		p := found.policy
 		if !known && p != nil && !p.Essential {

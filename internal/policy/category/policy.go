@@ -63,6 +63,19 @@ func selects(channel string, j *store.Claimed) bool {
 	return channel == "" || channel == j.Channel || j.User != "" && Covers(channel, j.Channel)
 }
 
+// skippedRules returns a warning if p has quiet hours or limits for j's parent channel, but none of that kind for j.
+func (p *Policy) skippedRules(j *store.Claimed) string {
+	if p == nil || p.Essential || j.User != "" || !strings.Contains(j.Channel, ".") {
+		return ""
+	}
+	periods, limits := p.rulesFor(j)
+	if periods == nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return Covers(q.Channel, j.Channel) }) ||
+		limits == nil && slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool { return Covers(l.Channel, j.Channel) }) {
+		return "the policy's rules for the parent channel did not apply, because the job has no user: add them for " + j.Channel
+	}
+	return ""
+}
+
 // rulesFor returns the rules that apply to a job, narrowed to its subchannel.
 func (p *Policy) rulesFor(j *store.Claimed) (periods []Period, limits []ratelimit.QuotaLimit) {
 	for _, q := range p.QuietHours {

@@ -7,6 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -36,6 +40,7 @@ type Match struct {
 	found     bool     // it has jobs, or inbox items that wait
 	others    []string // some other tenants that have jobs in the group
 	ownPauses []string // if the target is all tenants, those that are also paused alone
+	all       []string // if the target is all tenants, those that have jobs
 	spellings []string // names that differ only in case
 }
 
@@ -54,6 +59,9 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 		tenants, err = s.GroupTenants(ctx, q, t.Name, namesShown+2)
 	}
 	for _, tenant := range tenants {
+		if t.Tenant == store.AllTenants {
+			m.all = append(m.all, tenant.Name)
+		}
 		switch {
 		case t.Tenant != store.AllTenants && tenant.Name != t.Tenant:
 			m.others = append(m.others, tenant.Name)
@@ -80,6 +88,33 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 // StaysPaused reports whether a pause in all tenants outlasts the resumption in one tenant. A tenant without jobs must not learn of the group.
 func (m *Match) StaysPaused() bool {
 	return (m.found || m.target.SeesAll) && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
+}
+
+// A group is still being scheduled if it got a job within recently. Only maxSearched tenants are searched for one.
+const (
+	recently    = 10 * time.Second
+	maxSearched = 100
+)
+
+// CancelWarning warns if a cancellation ended a pause while jobs were still being added. It is empty after an error.
+func (m *Match) CancelWarning(ctx context.Context, s *store.Store, pool *pgxpool.Pool) string {
+	if m.PausedAt.IsZero() || m.StaysPaused() {
+		return ""
+	}
+	f, tenants := store.Filter{Group: m.target.Name}, []string{m.target.Tenant}
+	if f.Created.Since = time.Now().Add(-recently); m.PausedAt.After(f.Created.Since) {
+		f.Created.Since = m.PausedAt
+	}
+	if m.target.Tenant == store.AllTenants {
+		tenants = m.all[:min(len(m.all), maxSearched)]
+	}
+	for _, tenant := range tenants {
+		f.Tenant = &tenant
+		if page, _ := s.List(ctx, pool, f, uuid.Max, 1, time.Second); len(page.Jobs) > 0 {
+			return "The group got jobs in the last seconds. Cancelling ended its pause, so further jobs are sent. If it is still being scheduled, pause it again."
+		}
+	}
+	return ""
 }
 
 // Suspect reports whether the caller probably meant other jobs. Otherwise, a group without jobs may just be finished and deleted.

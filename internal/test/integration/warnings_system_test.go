@@ -2,20 +2,25 @@ package integration
 
 import (
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"path"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/providers/resend"
 	"github.com/notifyq/notifyq/providers/slack"
 	"github.com/notifyq/notifyq/suppressioncsv"
+	"github.com/notifyq/notifyq/templates"
 )
 
 func TestSystemWarningsNameTenantsOnlyToOperators(t *testing.T) {
@@ -202,5 +207,258 @@ func TestSystemEstimateCountsAllJobsThatShareTheRate(t *testing.T) {
 		cause := why.Causes[len(why.Causes)-1]
 		require.Equal(t, notifyq.CauseTenantRate, cause.Code)
 		require.InDelta(t, 230, cause.Until.Sub(last.CreatedAt).Seconds()*rate, 10)
+	}
+}
+
+func TestSystemBulkRedriveWarnsOfDuplicates(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	deadLetter := func(err error, edit requestEdit) {
+		id := s.request(edit)
+		s.answer("EMAIL", err)
+		s.after(0)
+		require.Equal(t, notifyq.StatusDeadLettered, s.job(id).Status)
+	}
+	dryRun := func() string {
+		ctx, warnings := s.client.WithWarnings(t.Context())
+		s.ok(errorOf(s.client.StartRedrive(ctx, notifyq.StartRedriveParams{DryRun: true})))
+		return warnings()
+	}
+	once := func(n *notifyq.Notification) { n.MaxAttempts = 1 }
+	deadLetter(errors.New("busy"), once)
+	require.Empty(t, dryRun())
+
+	deadLetter(notifyq.Ambiguous(errors.New("no reply")), once)
+	deadLetter(notifyq.Ambiguous(errors.New("no reply")), func(n *notifyq.Notification) { n.OnAmbiguous = notifyq.AmbiguousPark })
+	const want = "2 of these jobs may already have been delivered"
+	require.Contains(t, dryRun(), want)
+
+	ctx, warnings := s.client.WithWarnings(t.Context())
+	done, err := s.client.RedriveMany(ctx, notifyq.RedriveParams{})
+	s.ok(err)
+	require.Equal(t, 3, done.Retried)
+	require.Contains(t, warnings(), want)
+}
+
+func TestSystemRemovalWithoutATypeWarnsOfOptOuts(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	remove := func(reason notifyq.SuppressionReason, entries ...notifyq.SuppressionReason) string {
+		for _, entry := range entries {
+			s.suppress("EMAIL", annMail, entry)
+		}
+		ctx, warnings := s.client.WithWarnings(t.Context())
+		removed, err := s.client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{Address: annMail, Reason: reason}, operator)
+		s.ok(err)
+		require.Equal(t, len(entries), removed)
+		return warnings()
+	}
+	require.Empty(t, remove("", notifyq.SuppressionBounce, notifyq.SuppressionManual))
+	require.Empty(t, remove(notifyq.SuppressionUnsubscribe, notifyq.SuppressionUnsubscribe))
+	require.Contains(t, remove("", notifyq.SuppressionBounce, notifyq.SuppressionUnsubscribe), "also removed 1 of the recipient's opt-outs")
+}
+
+func TestSystemImportWarnsOfRowsWithoutAType(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	imported := func(o suppressioncsv.Options) string {
+		ctx, warnings := s.client.WithWarnings(t.Context())
+		file := "address,type,expires_at\na@x.test,,\nb@x.test,,\nc@x.test,manual,\nd@x.test,bounce,\ne@x.test,,2001-01-01T00:00:00Z\n"
+		s.ok(errorOf(suppressioncsv.Import(ctx, s.client, strings.NewReader(file), o)))
+		return warnings()
+	}
+	for _, dryRun := range []bool{true, false} {
+		require.Contains(t, imported(suppressioncsv.Options{DryRun: dryRun}), "No type was given for 2 of the rows.")
+	}
+	require.Empty(t, imported(suppressioncsv.Options{Reason: notifyq.SuppressionManual}))
+}
+
+func TestSystemReplayOfAWithdrawnReminderWarns(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	remind := func(key string) string {
+		n := email(key)
+		n.Group, n.Replace = "booking-17", true
+		result, err := s.client.Schedule(t.Context(), n)
+		s.ok(err)
+		return result.Job.Warning
+	}
+	for _, key := range []string{"monday", "monday", "tuesday", "tuesday"} {
+		require.Empty(t, remind(key))
+	}
+	require.Contains(t, remind("monday"), "nothing was scheduled")
+	s.ok(errorOf(s.client.CancelByKey(t.Context(), "tuesday", operator)))
+	require.Contains(t, remind("tuesday"), "nothing was scheduled")
+	require.Len(t, s.logs.matching("operation.warning", nil), 1)
+}
+
+func TestSystemBatchWarnsOfRefusedItems(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	reused := email("a")
+	reused.Recipient = "other@example.test"
+	s.ok(errorOf(s.client.ScheduleMany(t.Context(), []notifyq.Notification{email("a")})))
+	reused.Sensitive = true // Schedule then uses a batch
+	require.ErrorIs(t, errorOf(s.client.Schedule(t.Context(), reused)), notifyq.ErrKeyReused)
+	require.Empty(t, s.logs.matching("operation.warning", nil))
+
+	batch := []notifyq.Notification{reused, {}, {}, email("b")}
+	for range 2 {
+		s.ok(errorOf(s.client.ScheduleMany(t.Context(), batch)))
+	}
+	require.Len(t, s.logs.matching("operation.warning", nil), 1)
+	s.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
+		ctx, warnings := s.client.WithWarnings(t.Context())
+		s.ok(errorOf(s.client.ScheduleManyTx(ctx, tx, batch)))
+		require.Contains(t, warnings(), "did not store 3 of its 4 notifications: 1 idempotency_key_reused, 2 invalid_request.")
+	})
+}
+
+func TestSystemLimitWithoutAReserveWarnsOnce(t *testing.T) {
+	t.Parallel()
+	type limited struct {
+		first             notifyq.Priority
+		reserve, warnings int
+	}
+	eachOnStage(t, map[string]limited{
+		"no reserve":     {first: notifyq.PriorityNormal, warnings: 1},
+		"reserve":        {first: notifyq.PriorityNormal, reserve: 1},
+		"only HIGH jobs": {first: notifyq.PriorityHigh},
+	}, func(t *testing.T, s *stage, c limited) {
+		s.cfg.RateLimits = []notifyq.RateLimit{{Max: 3, Reserve: c.reserve, Window: time.Hour}}
+		s.startWorker()
+		for range 3 - c.reserve {
+			s.awaitEnd(s.request(func(n *notifyq.Notification) { n.Priority = c.first }))
+		}
+		for i := range 4 {
+			if id := s.request(func(n *notifyq.Notification) { n.Priority = notifyq.PriorityHigh }); i < c.reserve {
+				s.awaitEnd(id)
+			} else {
+				s.logs.awaitJob(t, "job.rate_limited", id)
+			}
+		}
+		require.Len(t, s.logs.matching("operation.warning", nil), c.warnings)
+	})
+}
+
+func TestSystemDigestWarnsOfWhatItLeavesOut(t *testing.T) {
+	t.Parallel()
+	const rich = `{"subject":"Hi","text":"Hi","html":"<p>Hi</p>","cc":["bob@example.test"],"bcc":[]}`
+	type digested struct {
+		payload, want string
+		templates     bool
+	}
+	eachOnStage(t, map[string]digested{
+		"text":      {payload: `{"subject":"Hi","text":"Hi"}`},
+		"default":   {payload: rich, want: "the digest's default summary left out its items' html, cc"},
+		"templates": {payload: rich, want: "the digest left out its items' cc, who must not see the other items", templates: true},
+	}, func(t *testing.T, s *stage, c digested) {
+		vendor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"id":"1"}`) }))
+		t.Cleanup(vendor.Close)
+		mail, err := resend.New(resend.Config{Key: "re_key", From: "shop@example.test", URL: vendor.URL})
+		s.ok(err)
+		s.cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: mail}
+		if c.templates {
+			set, err := templates.New(templates.Config{FS: fstest.MapFS{"hello/email.tmpl": {Data: []byte(`{{define "subject"}}Hi{{end}}{{define "text"}}Hi{{end}}`)}}})
+			s.ok(err)
+			s.cfg.Prepare = set.Prepare
+		}
+		items := s.requests(2, func(n *notifyq.Notification) {
+			n.Payload, n.Digest = []byte(c.payload), &notifyq.Digest{Window: time.Minute}
+		})
+		s.advance(time.Minute)
+		s.startWorker()
+		require.Equal(t, c.want, s.await(s.awaitEnd(items[0]).DigestID, notifyq.StatusSent).Warning)
+	})
+}
+
+func TestSystemSkippedSubchannelsAreReported(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	s.cfg.Providers["SMS.marketing"] = s.cfg.Providers["SMS"]
+	marketing := func(n *notifyq.Notification) { n.Channel = "SMS.marketing" }
+	s.setNews(notifyq.Policy{TimeZone: "UTC", QuietHours: []notifyq.QuietHours{{From: "21:00", Until: "08:00", Channel: "SMS"}}})
+	s.startWorker()
+	require.Contains(t, s.awaitEnd(s.request(asSMS, marketing)).Warning, "add them for SMS.marketing")
+	require.Empty(t, s.awaitEnd(s.request()).Warning)
+	unserved := s.request(func(n *notifyq.Notification) { n.Channel = "FAX" })
+	s.awaitJob(unserved, func(j notifyq.Job) bool { return j.Warning != "" }) // once the worker has registered
+
+	const want = `but not its subchannel "SMS.marketing"`
+	cancel := func() string {
+		ctx, warnings := s.client.WithWarnings(t.Context())
+		s.ok(errorOf(s.client.CancelMany(ctx, notifyq.CancelParams{Filter: notifyq.ListParams{Channel: "SMS"}, DryRun: true})))
+		return warnings()
+	}
+	later := func(n *notifyq.Notification) { n.Delay = time.Hour }
+	s.request(asSMS, later)
+	require.Empty(t, cancel())
+	s.request(asSMS, marketing, later)
+	require.Contains(t, cancel(), want)
+
+	suppress := func(channel notifyq.Channel, address string) string {
+		ctx, warnings := s.client.WithWarnings(t.Context())
+		s.ok(errorOf(s.client.Suppressions().Add(ctx, notifyq.Suppression{Tenant: "shop", Channel: channel, Address: address}, operator)))
+		return warnings()
+	}
+	require.Empty(t, suppress("SMS", "+14155550199"))
+	require.Contains(t, suppress("SMS", annPhone), want)
+	require.Empty(t, suppress("SMS.marketing", annPhone))
+	require.Empty(t, suppress("SMS", annPhone))
+}
+
+func TestSystemBudgetWarnsOfUnlimitedSMSFallbacks(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	setBudget := func(channel notifyq.Channel) string {
+		ctx, warnings := s.client.WithWarnings(t.Context())
+		s.ok(s.client.SetBudget(ctx, channel, notifyq.Budget{Daily: 10}, operator))
+		return warnings()
+	}
+	s.request()
+	require.Empty(t, setBudget("EMAIL"))
+	s.requestPair(time.Minute)
+	require.Contains(t, setBudget("EMAIL"), "fallbacks on SMS, which has no budget")
+	require.Empty(t, setBudget("PUSH"))
+	require.Empty(t, setBudget("SMS"))
+	require.Empty(t, setBudget("EMAIL"))
+}
+
+func TestSystemCancellingOldJobsWarnsOfFutureOnes(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	cancel := func(f notifyq.ListParams) string {
+		ctx, warnings := s.client.WithWarnings(t.Context())
+		done, err := s.client.CancelMany(ctx, notifyq.CancelParams{Filter: f, DryRun: true})
+		s.ok(err)
+		require.NotZero(t, done.Count)
+		return warnings()
+	}
+	for i, delay := range []time.Duration{0, 30 * day} {
+		id := s.request(func(n *notifyq.Notification) { n.Delay = delay })
+		s.exec(`with moved as (update @notification_queue set id = $2 where id = $1) update @notifications set id = $2 where id = $1`,
+			id, store.FirstIDAt(time.Now().Add(time.Duration(i)*time.Second-2*day))) // an ID holds the creation time
+	}
+	s.advance(2 * day)
+	require.Contains(t, cancel(notifyq.ListParams{Until: time.Now().Add(-day)}), "scheduled for the future")
+	require.Empty(t, cancel(notifyq.ListParams{ScheduledUntil: time.Now().Add(-day)}))
+	require.Empty(t, cancel(notifyq.ListParams{Until: time.Now()}))
+}
+
+func TestSystemCancellingWarnsIfAPausedGroupStillGrows(t *testing.T) {
+	t.Parallel()
+	s := newStage(t)
+	inGroup := func(n *notifyq.Notification) { n.Group = "sale" }
+	for _, g := range []notifyq.Group{s.client.Group("sale").InTenant("shop"), s.client.Group("sale").InAllTenants()} {
+		for _, grows := range []bool{false, true} {
+			s.request(inGroup)
+			s.ok(g.Pause(t.Context(), operator))
+			if grows {
+				s.request(inGroup)
+			}
+			done, err := g.Cancel(t.Context(), operator)
+			s.ok(err)
+			require.Equal(t, grows, strings.Contains(done.Warning, "Cancelling ended its pause"), done.Warning)
+		}
 	}
 }
