@@ -159,6 +159,7 @@ func generate(seed uint64) script {
 	g.addExpiries()
 	g.addBudget()
 	g.addBackup()
+	g.addBulk()
 	return g.script
 }
 

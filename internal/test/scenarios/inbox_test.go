@@ -26,7 +26,13 @@ func (r *runner) retract(ctx context.Context, s step) error {
 			return sent.verb == "notify" && sent.text("tenant") == notice.text("tenant") && sent.text("group") == what.Group
 		}
 	}
-	done, err := r.usersOf(userOf(notice)).Retract(ctx, what)
+	call := r.usersOf(userOf(notice)).Retract
+	if s.has("bulk") && now.category(notice.text("category")).exists() {
+		call = func(ctx context.Context, what users.Retraction) (users.Retracted, error) {
+			return r.retractInBulk(ctx, notice, what)
+		}
+	}
+	done, err := call(ctx, what)
 	if err != nil {
 		return err
 	}
@@ -116,7 +122,11 @@ func (r *runner) showDueItems(ctx context.Context) error {
 
 // dropScheduled forgets the items of a group that have not appeared.
 func (r *runner) dropScheduled(s step, allTenants bool) {
-	r.drop(func(fact step) bool {
+	inGroup := func(fact step) bool {
 		return fact.verb == "scheduled" && fact.text("group") == s.text("group") && (allTenants || fact.text("tenant") == s.text("tenant"))
-	})
+	}
+	if s.verb == "cancel-filter" && slices.ContainsFunc(r.current(), inGroup) {
+		r.reach("a filter cancels a scheduled item")
+	}
+	r.drop(inGroup)
 }

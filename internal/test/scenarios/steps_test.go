@@ -31,6 +31,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"cancel":        (*runner).cancel,
 	"cancel-by-key": (*runner).cancelByKey,
 	"cancel-group":  (*runner).cancelGroup,
+	"cancel-filter": (*runner).cancelByFilter,
 	"erase":         (*runner).erase,
 	"purge":         (*runner).purge,
 	"redrive":       (*runner).redrive,
