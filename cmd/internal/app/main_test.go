@@ -106,7 +106,7 @@ func TestHelpListsEachSettingOnceWithItsDefault(t *testing.T) {
 		"MAX_RETRY_DELAY_MS": "3600000", "GIVE_UP_AFTER_HOURS": "24", "PROVIDER": "-", "MOCK_FAILURE_RATE": "0", "SMTP_URL": "-", "SMTP_FROM": "-",
 		"PROVIDER_URL": "-", "CHANNELS": "EMAIL,SMS,PUSH", "AMBIGUOUS_POLICY": "retry", "LOW_PRIORITY_SHARE": "0",
 		"RATE_LIMIT_MAX": "0", "RATE_LIMIT_RESERVE": "0", "REQUEST_EVENTS": "false", "RATE_LIMIT_WINDOW_SECONDS": "3600", "WEBHOOK_URL": "-", "WEBHOOK_SECRET": "-",
-		"WEBHOOK_POLL_INTERVAL_MS": "1000", "WEBHOOK_TIMEOUT_MS": "15000", "WEBHOOK_MAX_ATTEMPTS": "10", "WEBHOOK_JOB_BACKOFF": "false",
+		"WEBHOOK_POLL_INTERVAL_MS": "1000", "WEBHOOK_TIMEOUT_MS": "15000", "WEBHOOK_MAX_ATTEMPTS": "10", "WEBHOOK_JOB_BACKOFF": "true",
 		"WEBHOOK_ALLOW_CIDRS": "-", "RETENTION_DAYS": "0", "EVENT_RETENTION_DAYS": "0", "PARKED_EVENT_RETENTION_DAYS": "0", "DEMO": "false", "DOCS": "true", "CONSOLE": "true",
 	} {
 		row := regexp.MustCompile(`(?m)^  ` + name + ` +` + regexp.QuoteMeta(fallback) + `  +\S`)

@@ -28,7 +28,7 @@ func tenantWebhooks(s settings.Settings) (*notifyq.TenantWebhooks, error) {
 // webhookRelay returns the configuration that the operator's and the tenants' relays share.
 func webhookRelay(s settings.Settings) notifyq.RelayConfig {
 	cfg := notifyq.RelayConfig{PollInterval: s.WebhookPollInterval, Timeout: s.WebhookTimeout + relayMargin, EventDetails: s.WebhookEventDetails}
-	if s.WebhookJobBackoff {
+	if s.WebhooksUseJobBackoff() {
 		cfg.Retry = workerConfig(s).Retry
 	}
 	return cfg

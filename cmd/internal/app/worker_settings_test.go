@@ -2,6 +2,7 @@ package app
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,15 +51,20 @@ func TestReserveAndRequestEventsReachTheWorker(t *testing.T) {
 	require.True(t, cfg.RequestEvents)
 }
 
-func TestJobBackoffLeavesTheWebhookScheduleAlone(t *testing.T) {
+func TestJobBackoffNeverReplacesTheWebhookScheduleSilently(t *testing.T) {
 	t.Parallel()
-	retryOf := func(environ ...string) notifyq.RetryPolicy {
-		environ = append(environ, "DATABASE_URL=postgres://localhost/unused", "PROVIDER=mock")
+	const webhook = " WEBHOOK_URL=https://hooks.example WEBHOOK_SECRET=whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="
+	for fields, want := range map[string]struct{ replaced, warned bool }{
+		webhook:                               {},
+		"MAX_RETRY_DELAY_MS=600000":           {replaced: true},
+		"MAX_RETRY_DELAY_MS=600000" + webhook: {replaced: true, warned: true},
+		"BASE_RETRY_DELAY_MS=500 WEBHOOK_JOB_BACKOFF=true" + webhook:  {replaced: true},
+		"BASE_RETRY_DELAY_MS=500 WEBHOOK_JOB_BACKOFF=false" + webhook: {},
+	} {
+		environ := append(strings.Fields(fields), "DATABASE_URL=postgres://localhost/unused", "PROVIDER=mock")
 		s, err := settings.Load(environ, settings.Options{Role: settings.RoleWorker})
 		require.NoError(t, err)
-		return webhookRelay(s).Retry
+		require.Equal(t, want.replaced, webhookRelay(s).Retry.BaseDelay > 0, fields)
+		require.Equal(t, want.warned, strings.Contains(strings.Join(s.Warnings, "\n"), "WEBHOOK_JOB_BACKOFF=false"), fields)
 	}
-	require.Zero(t, retryOf("MAX_RETRY_DELAY_MS=600000"))
-	require.Zero(t, retryOf("BASE_RETRY_DELAY_MS=500"))
-	require.EqualValues(t, 500, retryOf("BASE_RETRY_DELAY_MS=500", "WEBHOOK_JOB_BACKOFF=true").BaseDelay.Milliseconds())
 }

@@ -27,7 +27,6 @@ func fast(db *dbtest.DB) []string {
 	return []string{
 		"DATABASE_URL=" + db.URL, "DATABASE_SCHEMA=" + db.Schema, "WORKER_POLL_INTERVAL_MS=20", "LOG_LEVEL=debug",
 		"BASE_RETRY_DELAY_MS=1", "MAX_RETRY_DELAY_MS=1", "WEBHOOK_POLL_INTERVAL_MS=20", "WORKER_SHUTDOWN_TIMEOUT_MS=20000",
-		"WEBHOOK_JOB_BACKOFF=true",
 	}
 }
 

@@ -138,6 +138,11 @@ func (c *checker) checkWebhook() {
 	case c.s.RequestEvents && !urlGiven && c.whole("ENCRYPTION_KEYS") && len(c.s.EncryptionKeys) == 0 && !c.o.Dev:
 		c.add("REQUEST_EVENTS", "requires WEBHOOK_URL, or ENCRYPTION_KEYS for tenants' endpoints, because nothing else publishes the events")
 	}
+	publishes := urlGiven || c.given["ENCRYPTION_KEYS"] != ""
+	if publishes && c.s.WebhooksUseJobBackoff() && c.given["WEBHOOK_JOB_BACKOFF"] == "" {
+		c.s.Warnings = append(c.s.Warnings, "webhooks are retried with the jobs' changed backoff, so events can be parked within minutes; "+
+			"set WEBHOOK_JOB_BACKOFF=false to retry them for three days, or true to accept this")
+	}
 	if !urlGiven || !c.whole("WEBHOOK_URL", "WEBHOOK_ALLOW_CIDRS") {
 		return
 	}

@@ -327,3 +327,9 @@ func (s Settings) MetricsAddress() string {
 	}
 	return net.JoinHostPort(cmp.Or(s.MetricsHost, s.Host), strconv.Itoa(*s.MetricsPort))
 }
+
+// WebhooksUseJobBackoff reports whether the jobs' backoff replaces the retry schedule of webhooks.
+func (s Settings) WebhooksUseJobBackoff() bool {
+	changed := s.BaseRetryDelay != notifyq.DefaultBaseRetryDelay || s.MaxRetryDelay != notifyq.DefaultMaxRetryDelay
+	return changed && s.WebhookJobBackoff
+}

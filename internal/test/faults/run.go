@@ -297,7 +297,6 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 			"WEBHOOK_URL=" + s.receiver.url, "WEBHOOK_SECRET=" + s.receiver.secret, "WEBHOOK_ALLOW_CIDRS=127.0.0.0/8",
 			fmt.Sprintf("WEBHOOK_POLL_INTERVAL_MS=%d", milliseconds(pollInterval)),
 			fmt.Sprintf("WEBHOOK_TIMEOUT_MS=%d", milliseconds(webhookTimeout)), "WEBHOOK_MAX_ATTEMPTS=1000",
-			fmt.Sprintf("WEBHOOK_JOB_BACKOFF=%t", base != notifyq.DefaultBaseRetryDelay),
 		}, slices.Concat(s.routeSettings(name), s.tenantSettings(), s.userSettings())...),
 	}, nil
 }
