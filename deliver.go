@@ -345,11 +345,13 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 	return results
 }
 
-// finalDelivery fills in placeholders, which may come from shared content or the Prepare hook. Only a sensitive or
-// essential job gets here with a placeholder and no link.
+// finalDelivery fills in placeholders, which may come from shared content or the Prepare hook. A sensitive or essential job
+// without a link loses them. A job without a category keeps them, because its gateway may fill them in.
 func finalDelivery(j *engine.Job) Delivery {
 	d := deliveryOf(j)
-	d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
+	if d.UnsubscribeURL != "" || j.Sensitive || j.Essential() {
+		d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
+	}
 	return d
 }
 
@@ -412,8 +414,12 @@ const warningPlaceholderRemoved = "the unsubscribe placeholder was removed, beca
 
 // resultOf is engineResult with the copies that the gate dropped and the addresses to suppress.
 func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, err error) engine.Result {
-	if err == nil && (j.Sensitive || j.Essential()) && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
-		j.Warning = strings.TrimSuffix(warningPlaceholderRemoved+"; "+j.Warning, "; ")
+	if err == nil && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
+		warning := store.WarningNoLink
+		if j.Sensitive || j.Essential() {
+			warning = warningPlaceholderRemoved
+		}
+		j.Warning = strings.TrimSuffix(warning+"; "+j.Warning, "; ")
 	}
 	if j.Warning != "" {
 		receipt.Warning = strings.TrimSuffix(j.Warning+"; "+receipt.Warning, "; ")

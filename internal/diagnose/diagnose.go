@@ -82,9 +82,6 @@ var (
 )
 
 func enableLinks(category string) Advice {
-	if category == "" {
-		return Advice{Do: "Cancel and schedule again, either without the placeholder or in a category with unsubscribe links."}
-	}
 	return Advice{Do: "Set unsubscribe in the policy of the " + category + " category, or cancel and schedule again without the placeholder."}
 }
 

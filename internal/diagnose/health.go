@@ -283,13 +283,9 @@ func (s *snapshot) policyProblems() (all []Problem) {
 		}
 	}
 	for _, name := range slices.Compact(names[category.WaitLink]) {
-		jobs := "Jobs of the " + name + " category"
-		if name == "" {
-			jobs = "Jobs without a category"
-		}
 		all = append(all, Problem{
 			Code: ProblemLinkMissing, Level: LevelWarning, Category: name,
-			Text:   jobs + " are not being sent, because they have the unsubscribe placeholder and no policy gives them a link.",
+			Text:   "Jobs of the " + name + " category are not being sent, because they have the unsubscribe placeholder and no policy gives them a link.",
 			Advice: enableLinks(name),
 		})
 	}

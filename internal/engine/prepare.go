@@ -81,7 +81,7 @@ func (e *Engine) prepare(jobs []*Job) {
 		j.prepared = true
 		if j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload) ||
 			e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed) ||
-			j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
+			j.Category != "" && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
 			j.checkedAt = time.Time{} // the gate has not seen this payload
 		}
 	}

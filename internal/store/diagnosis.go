@@ -229,7 +229,7 @@ func (s *Store) Stalled(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 	return all, err
 }
 
-// WarningNoLink is the warning of a job that 0.5.0 or an earlier release sent with its unsubscribe placeholder.
+// WarningNoLink is the warning of a job that was sent with its unsubscribe placeholder.
 const WarningNoLink = "the unsubscribe placeholder was sent as text, because no policy enables links for this job"
 
 // The starts of the warnings about ignored payload members, and about a category that differs from a policy's only in case.

@@ -48,9 +48,9 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *gate.Job) (string, error)
 // Categories, which attaches the link.
 type LinkCheck struct{ Categories *Check }
 
-// Applies implements gate.Check. A login code or a password reset must not wait for a footer.
+// Applies implements gate.Check. A login code must not wait for a footer. A job without a category would wait forever.
 func (LinkCheck) Applies(job *store.Claimed) bool {
-	return !job.Sensitive && optout.MayHavePlaceholder(job.Payload)
+	return !job.Sensitive && job.Category != "" && optout.MayHavePlaceholder(job.Payload)
 }
 
 // Decide implements gate.Check. It judges only the final payload, because the Prepare hook may replace the placeholder.

@@ -270,7 +270,7 @@ func TestSystemHealthWarnsWhileReportsAreRejected(t *testing.T) {
 	require.Zero(t, s.count("@report_rejections"))
 }
 
-func TestSystemPlaceholderIsFilledOrEscaped(t *testing.T) {
+func TestSystemPlaceholderIsFilledEscapedOrReported(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
 	s.cfg.UnsubscribeURL = "https://shop.example/unsubscribe"
@@ -287,7 +287,9 @@ func TestSystemPlaceholderIsFilledOrEscaped(t *testing.T) {
 	require.Empty(t, s.job(linked).Warning)
 	require.NotContains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
 
-	s.exec(`update @notification_outcomes set warning = '` + store.WarningNoLink + `'`) // as 0.5.0 records it
+	unlinked := s.request(withLink, inCategoryNamed("")) // no policy could ever release it
+	s.expectCalls(0, "EMAIL")
+	require.Equal(t, store.WarningNoLink, s.job(unlinked).Warning)
 	require.Contains(t, s.problemCodes(s.client), notifyq.ProblemLinkMissing)
 }
 
@@ -338,10 +340,10 @@ func TestSystemPlaceholderWaitsForALink(t *testing.T) {
 	})
 }
 
-func TestSystemPlaceholderWithoutACategoryIsExplained(t *testing.T) {
+func TestSystemPlaceholderWaitIsExplained(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
-	id := s.request(withPlaceholder, inCategoryNamed(""))
+	id := s.request(withPlaceholder)
 	s.expectCalls(0)
 	explained, err := s.client.Explain(t.Context(), id)
 	require.NoError(t, err)
