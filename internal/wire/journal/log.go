@@ -89,7 +89,9 @@ func (h *logReader) readHeader(line []byte) {
 			names[i] = fieldName(name)
 		}
 		if len(names) > most && slices.ContainsFunc(names, func(name string) bool { return rankOf(name) != notStatus }) {
-			h.header, h.delimiter, h.hasRows, most = names, delimiter, false, len(names)
+			h.header, h.delimiter = names, delimiter
+			h.hasRows = false
+			most = len(names)
 		}
 	}
 }
@@ -97,7 +99,8 @@ func (h *logReader) readHeader(line []byte) {
 func (h *logReader) statusOfRow(cells []string) status {
 	fields := make([]field, len(h.header))
 	for i, name := range h.header {
-		if fields[i].name = name; i < len(cells) {
+		fields[i].name = name
+		if i < len(cells) {
 			fields[i].value = cells[i]
 		}
 	}
@@ -123,7 +126,8 @@ func cutRow(text []byte, delimiters string) (cells []string, rest []byte, closed
 			return append(cells, string(cell)), text[i+1:], true
 		case strings.IndexByte(delimiters, c) >= 0:
 			cells = append(cells, string(cell))
-			cell, wasQuoted, multiline = cell[:0], false, false
+			cell = cell[:0]
+			wasQuoted, multiline = false, false
 		case c == '"' && wasQuoted: // a doubled quote
 			cell, quoted = append(cell, c), true
 		case c == '"' && len(bytes.TrimSpace(cell)) == 0:
@@ -200,7 +204,8 @@ func membersOf(value []byte) (members []member) {
 func (h *logReader) add(record []byte, found status) error {
 	if line := queueLine.FindSubmatch(record); line != nil && (found.verdict <= unclear || queueText.Match(line[2])) {
 		before := len(h.Events)
-		if h.addQueueLine(record, string(line[1]), string(line[2])); len(h.Events) == before {
+		h.addQueueLine(record, string(line[1]), string(line[2]))
+		if len(h.Events) == before {
 			h.Ignored++
 		}
 		return nil
