@@ -71,6 +71,9 @@ func textsOf(s *Store) map[string]string {
 	texts["lockBacklogs"] = s.expand(`select id from @tenant_backlogs for update skip locked`)
 	texts["deleteBacklogs"] = s.expand(`delete from @tenant_backlogs`)
 	texts["addBacklog"] = s.expand(`insert into @tenant_backlogs (id) values ($1)`)
+	// These stand in for the statements of lock_notices().
+	texts["addLock"] = s.expand(`insert into @notice_locks (id) values ($1) returning id`)
+	texts["deleteLocks"] = s.expand(`delete from @notice_locks`)
 	// Package users has its own statements, and tests them with the grants.
 	for table, column := range map[string]string{
 		"users": "id", "user_contacts": "channel", "user_preferences": "channel", "user_categories": "name", "user_notices": "key",
