@@ -263,6 +263,7 @@ func (c *Client) servedChannels(ctx context.Context) []string {
 
 // reportWarnings passes warnings to the context's collector, or else logs them.
 func (c *Client) reportWarnings(ctx context.Context, action string, found ...string) {
+	found = slices.DeleteFunc(found, func(w string) bool { return w == "" })
 	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {
 		list.mu.Lock()
 		defer list.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/policy/category"
@@ -164,7 +165,7 @@ func policyFromRules(r *category.Rules) Policy {
 		p.Limits = append(p.Limits, CategoryLimit{Max: l.Max, Window: l.Window, Channel: Channel(l.Channel), Drop: l.Drop})
 	}
 	for _, q := range r.QuietHours {
-		p.QuietHours = append(p.QuietHours, QuietHours{From: timeOfDay(q.From), Until: timeOfDay(q.Until), Days: q.Days, Channel: Channel(q.Channel)})
+		p.QuietHours = append(p.QuietHours, QuietHours{From: timeOfDay(q.From), Until: timeOfDay(q.Until), Days: slices.Clone(q.Days), Channel: Channel(q.Channel)})
 	}
 	return p
 }
@@ -189,7 +190,8 @@ type StoredPolicy struct {
 }
 
 // Set creates or replaces a category's policy. It applies to attempts that start two seconds after the commit or later.
-// Jobs that are waiting for the previous policy are checked again.
+// Jobs that are waiting for the previous policy are checked again. A warning names the values that it removes; see
+// [Client.WithWarnings]. To change only some fields, use [Policies.Update].
 func (ps Policies) Set(ctx context.Context, category string, p Policy, op Operation) error {
 	return ps.set(ctx, ownTx, category, &p, op)
 }
@@ -217,20 +219,98 @@ func (ps Policies) row(name string, p *Policy) (store.Policy, error) {
 
 func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy, op Operation) error {
 	row, err := ps.row(name, p)
-	key := row.PolicyKey
-	_, err = perform(ctx, ps.c, tx, action[none]{
+	warning, err := perform(ctx, ps.c, tx, action[string]{
+		name: "change policy", op: op, check: err,
+		run: func(q store.Querier) (warning string, _ error) {
+			err := ps.locked(ctx, q, row.PolicyKey, op, func(old, def *category.Policy) (string, error) {
+				next := category.Decode(row).Rules
+				next.Unsubscribe = next.Unsubscribe || def.Unsubscribe
+				subject := "the whole policy"
+				if old.Row.Override != row.Override {
+					subject = "the default policy for this tenant"
+				}
+				hidesNothing := def.Essential && old.Row.Override != row.Override
+				if lost := old.Lost(next, loss.Removed); lost != nil && !hidesNothing {
+					warning = loss.Warning(subject, lost) + " To change only some fields, use Policies.Update, PATCH or notifyq policies update."
+				}
+				return row.Rules, nil
+			})
+			return warning, err
+		},
+		done: func(string) {
+			ps.changed(ctx, name, op)
+			ps.warn(ctx, row.PolicyKey, p)
+		},
+	})
+	ps.c.reportWarnings(ctx, "change policy", warning)
+	return err
+}
+
+// Update atomically changes some fields of a category's policy, which it creates if necessary. It calls change with the stored
+// policy. change must not block, and may be called more than once. Set a field to its zero value to remove it.
+//
+// A tenant's first override starts as a copy of the default policy. Essential is not copied, and ExpireAfter stays zero, which
+// follows the default's.
+func (ps Policies) Update(ctx context.Context, name string, change func(*Policy), op Operation) error {
+	key, err := ps.key(name)
+	if err == nil && change == nil {
+		err = invalid("change", "must not be nil")
+	}
+	var p Policy
+	var warning string
+	_, err = perform(ctx, ps.c, ownTx, action[none]{
 		name: "change policy", op: op, check: err,
 		run: func(q store.Querier) (none, error) {
-			return none{}, ps.c.store.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
-				return ps.c.store.SetPolicy(ctx, q, key, row.Rules, store.By(op))
+			return none{}, ps.locked(ctx, q, key, op, func(old, def *category.Policy) (string, error) {
+				if old.Err != nil {
+					return "", invalid("Category", "has a malformed stored policy, which must be replaced as a whole")
+				}
+				p = policyFromRules(&old.Rules)
+				p.Unsubscribe = p.Unsubscribe || def.Unsubscribe
+				change(&p)
+				switch warning = ""; {
+				case def.Essential:
+					warning = "The override has no effect, because the default policy is essential."
+				case def.Unsubscribe && !p.Unsubscribe:
+					warning = "The unsubscribe links stay, because the default policy has them."
+				}
+				row, err := ps.row(name, &p)
+				return old.Merge(category.Decode(row).Rules), err
 			})
 		},
 		done: func(none) {
 			ps.changed(ctx, name, op)
-			ps.warn(ctx, key, p)
+			ps.warn(ctx, key, &p)
+			ps.c.reportWarnings(ctx, "change policy", warning)
 		},
 	})
 	return err
+}
+
+// locked locks a policy and stores the rules that next returns. old is the stored policy or, for a tenant's first override, a
+// copy of the default. def is the default of an override, and otherwise empty.
+func (ps Policies) locked(ctx context.Context, q store.Querier, key store.PolicyKey, op Operation, next func(old, def *category.Policy) (string, error)) error {
+	s := ps.c.store
+	return s.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
+		var defaultRow store.Policy
+		row, existed, err := s.LockPolicy(ctx, q, key)
+		if err == nil && key.Override {
+			defaultRow, err = s.DefaultPolicy(ctx, q, key.Category)
+		}
+		if err != nil {
+			return err
+		}
+		old, def := category.Decode(row), category.Decode(defaultRow)
+		if !existed && defaultRow.Rules != "" {
+			old = category.Decode(defaultRow)
+			old.Essential, old.ExpireAfterSeconds = false, 0
+		}
+		rules, err := next(old, def)
+		if err != nil {
+			return err
+		}
+		return s.SetPolicy(ctx, q, key, rules, store.By(op))
+	})
 }
 
 // CountExpired is a dry run of [Policies.Set]. It validates p, and counts the pending jobs, including fallbacks, that would be
@@ -443,7 +523,7 @@ type TenantSenders struct{ c *Client }
 func (c *Client) TenantSenders() TenantSenders { return TenantSenders{c} }
 
 // Set replaces a tenant's stored list with up to 100 entries, and returns it in lower case and sorted. An entry is an address,
-// or a domain without its subdomains. An empty or nil list is stored too.
+// or a domain without its subdomains. An empty or nil list is stored too. A warning names the removed entries.
 func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string, op Operation) ([]string, error) {
 	c := ts.c
 	err := c.checkManaged(tenant)
@@ -451,17 +531,27 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 	if err == nil && rule != "" {
 		err = invalid(field, rule)
 	}
+	var removed []string
 	return perform(ctx, c, ownTx, action[[]string]{
 		name: "set senders", op: op, check: err,
 		run: func(q store.Querier) ([]string, error) {
 			if err := c.store.CheckNotPurging(ctx, q, tenant); err != nil {
 				return nil, err
 			}
+			old, err := c.store.SendersOfTenants(ctx, q, []string{tenant})
+			if err != nil {
+				return nil, err
+			}
+			removed = slices.DeleteFunc(old[tenant], func(s string) bool { return slices.Contains(list, s) })
 			return list, c.store.SetSenders(ctx, q, tenant, list, store.By(op))
 		},
 		done: func([]string) {
 			c.sendersChanged(tenant, op)
 			c.warn(ctx, "set senders", c.target(tenant, ""))
+			if len(removed) > 0 && ctx.Value(warningsKey{}) == nil { // the log must have no address
+				removed = []string{fmt.Sprintf("%d of its entries", len(removed))}
+			}
+			c.reportWarnings(ctx, "set senders", loss.Warning("the whole list of senders", removed))
 		},
 	})
 }

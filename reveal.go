@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"html"
@@ -16,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/store"
@@ -139,8 +139,8 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed) *store.Render
 	if j.Category == "" {
 		return assumed
 	}
-	p, err := c.ForTenant(j.Tenant).Policies().Get(ctx, j.Category)
-	if err != nil && !errors.Is(err, ErrNotFound) {
+	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(j.Tenant, j.Category))
+	if p = cmp.Or(p, new(category.Policy)); err != nil || p.Err != nil {
 		r.note("The category's policy could not be read, so an unsubscribe link may be missing.")
 	}
 	if assumed.Essential = p.Essential; p.Unsubscribe {

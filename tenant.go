@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -209,9 +210,14 @@ type StoredLimits struct {
 	UpdatedAt    time.Time // zero if limits were never set
 }
 
-// Set replaces all of a tenant's limits, including Paused. The zero TenantLimits removes them.
+// Set replaces all of a tenant's limits, including Paused. The zero TenantLimits removes them. A warning names the
+// removed limits; see [Client.WithWarnings].
 func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op Operation) error {
-	_, err := ls.Update(ctx, tenant, func(l *TenantLimits) { *l = limits }, op)
+	var warning string
+	_, err := ls.Update(ctx, tenant, func(l *TenantLimits) { warning = loss.Replace("all limits", l, limits) }, op)
+	if err == nil {
+		ls.c.reportWarnings(ctx, "change limits", warning)
+	}
 	return err
 }
 
@@ -395,6 +401,7 @@ func (c *Client) DeleteBudget(ctx context.Context, channel Channel, op Operation
 func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op Operation, check error) error {
 	name := string(channel)
 	target := diagnose.Target{Channels: []string{name}, Covering: true, Budget: name}
+	var removed []string
 	_, err := perform(ctx, c, ownTx, action[none]{
 		name: "change budget", op: op, wakes: c.wakers,
 		check: cmp.Or(c.checkWhole("a budget covers all tenants"), checkChannel("Channel", channel), check),
@@ -411,6 +418,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 				return none{}, invalid("Channel", "at most 100 channels can have a budget")
 			case b.Daily > 0:
 				budgets[name] = store.Quota{Daily: b.Daily, Reserve: b.Reserve}
+				removed = loss.Of(old.Quotas[name], budgets[name], loss.Removed)
 			}
 			target.Budgets = slices.Collect(maps.Keys(budgets))
 			return none{}, c.store.SetBudgets(ctx, q, budgets, name, store.By(op))
@@ -419,6 +427,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			c.log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
 			if b.Daily > 0 {
 				c.warn(ctx, "set budget", target)
+				c.reportWarnings(ctx, "set budget", loss.Warning("the whole budget", removed))
 			}
 		},
 	})

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
 // tenantPage is the template data for one tenant's limits and usage.
@@ -146,10 +148,11 @@ func (s *site) saveLimits(req *request) error {
 	}
 	name, form := req.r.URL.Query().Get("name"), limitsForm{data}
 	limits, op := form.limits(), form.operation(req)
+	var warning string
 	if len(form.Errors) == 0 {
 		_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
 			limits.Paused = l.Paused
-			*l = limits
+			warning = loss.Replace("all limits", l, limits)
 		}, op)
 	}
 	if err := form.recordInvalid(err); err != nil {
@@ -157,6 +160,9 @@ func (s *site) saveLimits(req *request) error {
 	}
 	if len(form.Errors) > 0 {
 		return req.showTenant(name, form)
+	}
+	if warning != "" { // another operator may have added a limit since the form was loaded
+		core.Of(req.client).Collect(req.ctx(), warning)
 	}
 	return req.done("tenants"+tenantQuery(name), "limits-saved")
 }

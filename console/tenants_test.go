@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"net/http"
+	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
 	"strings"
@@ -138,4 +139,15 @@ func TestTenantPagesShowAQuotaThatCopiesHaveFilled(t *testing.T) {
 	for _, path := range []string{"tenants", "tenants?name=acme"} {
 		require.Regexp(t, `(?s)Quota used.*1 \(quota: 3 of 3\)`, b.get(path))
 	}
+}
+
+func TestStaleLimitsFormNamesWhatItRemoved(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{Viewer: operator})
+	require.NoError(t, b.client.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 9}, notifyq.Operation{}))
+	jar, err := cookiejar.New(nil)
+	require.NoError(t, err)
+	b.server.Client().Jar = jar
+	_, page := b.post("tenants/limits?name=acme", url.Values{"Weight": {"2"}})
+	require.Contains(t, page, "removed backlog: 9.")
 }

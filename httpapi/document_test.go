@@ -127,7 +127,8 @@ func TestDocumentAndRoutesAgree(t *testing.T) {
 		"PUT /tenants/{tenant}/senders", "GET /tenants/{tenant}/senders", "DELETE /tenants/{tenant}/senders",
 		"PUT /channels/{channel}/budget", "DELETE /channels/{channel}/budget",
 		"POST /tenants/{tenant}/purge", "GET /tenants/{tenant}/purge",
-		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "DELETE /policies/{category}", "POST /policies/{category}/dry-run",
+		"GET /policies", "GET /policies/{category}", "PUT /policies/{category}", "PATCH /policies/{category}",
+		"DELETE /policies/{category}", "POST /policies/{category}/dry-run",
 		"POST /redrives/{id}/pause", "POST /redrives/{id}/resume", "POST /redrives/{id}/cancel",
 		"GET /status", "GET /notifications/{id}/history", "GET /events/parked", "POST /events/{id}/retry", "POST /events/retry",
 		"POST /notifications/cancel", "POST /notifications/{id}/cancel", "POST /notifications/{id}/send-now",
@@ -163,7 +164,7 @@ func TestDocumentedExamplesAreAccepted(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, 37, tried)
+	require.Equal(t, 38, tried)
 }
 
 func TestJobHasTheDocumentedMembers(t *testing.T) {

@@ -167,14 +167,15 @@ func FuzzPolicyRoundTrips(f *testing.F) {
 		if violation(body) != nil {
 			return
 		}
-		p, _, err := new(apiHandler).decodePolicy(bytes.TrimSpace(body))
+		var p, again notifyq.Policy
+		_, err := new(apiHandler).decodePolicy(bytes.TrimSpace(body), &p)
 		if err != nil {
 			return
 		}
 		stored := encodePolicy(&notifyq.StoredPolicy{Policy: p})
 		body, err = json.Marshal(api.Policy{Limits: stored.Limits, QuietHours: stored.QuietHours})
 		require.NoError(t, err)
-		again, _, err := new(apiHandler).decodePolicy(body)
+		_, err = new(apiHandler).decodePolicy(body, &again)
 		require.NoError(t, err)
 		require.Equal(t, p.QuietHours, again.QuietHours)
 		require.Len(t, again.Limits, len(p.Limits))

@@ -33,7 +33,7 @@ func TestDecodersMatchDocumentedFields(t *testing.T) {
 		"batchBody":        func(s string) error { _, err := decodeBatch([]byte(s)); return err },
 		"bulkCancelBody":   func(s string) error { _, _, err := a.decodeBulkCancel([]byte(s)); return err },
 		"contentBody":      func(s string) error { _, err := decodeContent([]byte(s)); return err },
-		"Policy":           func(s string) error { _, _, err := a.decodePolicy([]byte(s)); return err },
+		"Policy":           func(s string) error { _, err := a.decodePolicy([]byte(s), new(notifyq.Policy)); return err },
 		"CancelByKey":      func(s string) error { _, err := decodeCancelByKey([]byte(s)); return err },
 		"Erase":            func(s string) error { _, err := decodeErase([]byte(s)); return err },
 		"revealBody":       func(s string) error { _, err := decodeReveal([]byte(s)); return err },

@@ -1,8 +1,10 @@
 package httpapi
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -45,7 +47,7 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		op: huma.Operation{
 			OperationID: "set-policy", Method: http.MethodPut, Path: path, Summary: "Set a category's policy", Tags: []string{tagPolicies},
 			Description: "Creates or replaces the tenant's override or, without a tenant, the default. An override replaces the whole " +
-				"default, unless the default is essential. Waiting jobs are checked again.",
+				"default, unless the default is essential. Waiting jobs are checked again. A warning names the removed values.",
 		},
 		scope:     ScopeOperate,
 		query:     []parameter{tenant},
@@ -54,12 +56,27 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		serve:     a.setPolicy,
 	}, {
 		op: huma.Operation{
+			OperationID: "update-policy", Method: http.MethodPatch, Path: path, Summary: "Change some fields of a policy", Tags: []string{tagPolicies},
+			Description: "Omitted and null members stay unchanged. false, 0, an empty string or an empty array removes a value. An array " +
+				"replaces the stored one. A missing policy is created, and a tenant's first override starts as a copy of the default.",
+		},
+		scope:     ScopeOperate,
+		query:     []parameter{tenant},
+		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: `{"unsubscribe": true}`, maxBytes: maxBodyBytes},
+		successes: []success{{status: http.StatusOK, doc: "The policy now in effect", body: api.StoredPolicy{}}},
+		serve:     a.updatePolicy,
+	}, {
+		op: huma.Operation{
 			OperationID: "dry-run-policy", Method: http.MethodPost, Path: path + "/dry-run", Summary: "Try a category's policy", Tags: []string{tagPolicies},
 			Description: "Validates a policy without storing it, and counts the pending jobs that would expire. Repeat the request " +
 				"until nextCursor is null, and add up the counts.",
 		},
-		scope:     ScopeOperate,
-		query:     []parameter{tenant, {"cursor", "The nextCursor of the previous response", text}},
+		scope: ScopeOperate,
+		query: []parameter{
+			tenant,
+			{"cursor", "The nextCursor of the previous response", text},
+			{"update", "Apply the body to the stored policy, as PATCH does", &huma.Schema{Type: huma.TypeBoolean}},
+		},
 		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: `{"expireAfterSeconds": 600}`, maxBytes: maxBodyBytes},
 		successes: []success{{status: http.StatusOK, doc: "The count", body: api.PolicyDryRun{}}},
 		serve:     a.dryRunPolicy, dryRun: true,
@@ -98,7 +115,9 @@ func getPolicy(ctx context.Context, c *call) (reply, error) {
 }
 
 func (a *apiHandler) setPolicy(ctx context.Context, c *call) (reply, error) {
-	return a.withPolicy(ctx, c, func(p notifyq.Policy, reason string) (reply, error) {
+	return a.withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (reply, error) {
+		var p notifyq.Policy
+		apply(&p)
 		if err := c.policies().Set(ctx, c.request.PathValue("category"), p, c.operation(reason)); err != nil {
 			return reply{}, err
 		}
@@ -106,23 +125,70 @@ func (a *apiHandler) setPolicy(ctx context.Context, c *call) (reply, error) {
 	})
 }
 
+func (a *apiHandler) updatePolicy(ctx context.Context, c *call) (reply, error) {
+	return a.withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (reply, error) {
+		name := c.request.PathValue("category")
+		if err := c.policies().Update(ctx, name, apply, c.operation(reason)); err != nil {
+			return reply{}, err
+		}
+		p, err := c.policies().Get(ctx, name)
+		stored := encodePolicy(&p)
+		return reply{body: stored, warning: ignoredNulls(c.body, &stored)}, err
+	})
+}
+
+// ignoredNulls warns of the null members that still have a value, because null removes one in a JSON merge patch.
+func ignoredNulls(body []byte, p *api.StoredPolicy) string {
+	text, _ := json.Marshal(p.Policy())
+	var ignored []string
+	for name, value := range members(body) {
+		for stored := range members(text) {
+			if value[0] == 'n' && bytes.Equal(name, stored) {
+				ignored = append(ignored, string(name))
+			}
+		}
+	}
+	if ignored == nil {
+		return ""
+	}
+	return "null does not change " + strings.Join(ignored, ", ") + `. To remove a value, send false, 0, "" or [].`
+}
+
 func (a *apiHandler) dryRunPolicy(ctx context.Context, c *call) (reply, error) {
-	return a.withPolicy(ctx, c, func(p notifyq.Policy, _ string) (reply, error) {
-		count, next, err := c.policies().CountExpired(ctx, c.request.PathValue("category"), p, c.query.Get("cursor"))
+	var update bool
+	if err := readBoolParameter(c.query, "update", &update); err != nil {
+		return reply{}, err
+	}
+	return a.withPolicy(ctx, c, func(apply func(*notifyq.Policy), _ string) (reply, error) {
+		name := c.request.PathValue("category")
+		var p notifyq.Policy
+		if update {
+			stored, err := c.policies().Get(ctx, name)
+			if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
+				return reply{}, err
+			}
+			if p = stored.Policy; !stored.Override && !c.actsAsOperator() { // a first override does not copy these
+				p.Essential, p.ExpireAfter = false, 0
+			}
+		}
+		apply(&p)
+		count, next, err := c.policies().CountExpired(ctx, name, p, c.query.Get("cursor"))
 		return reply{body: api.PolicyDryRun{Expired: count, NextCursor: api.Text(next)}}, err
 	})
 }
 
-// withPolicy calls use with the request's policy and reason, and translates its validation errors.
-func (a *apiHandler) withPolicy(ctx context.Context, c *call, use func(notifyq.Policy, string) (reply, error)) (done reply, _ error) {
-	p, reason, err := a.decodePolicy(c.body)
+// withPolicy calls use, and translates its validation errors. apply sets the fields that the request contains.
+func (a *apiHandler) withPolicy(ctx context.Context, c *call, use func(apply func(*notifyq.Policy), reason string) (reply, error)) (done reply, _ error) {
+	var channels []notifyq.Channel
+	reason, err := a.decodePolicy(c.body, new(notifyq.Policy))
 	if err != nil { // the stored policy may name channels that only other servers have
 		if stored, readErr := c.policies().Get(ctx, c.request.PathValue("category")); readErr == nil {
-			p, reason, err = a.decodePolicy(c.body, policyChannels(&stored.Policy)...)
+			channels = policyChannels(&stored.Policy)
+			reason, err = a.decodePolicy(c.body, new(notifyq.Policy), channels...)
 		}
 	}
 	if err = cmp.Or(err, c.checkPolicyIdentity()); err == nil {
-		done, err = use(p, reason)
+		done, err = use(func(p *notifyq.Policy) { _, _ = a.decodePolicy(c.body, p, channels...) }, reason)
 	}
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		if e.Field == "Essential" && !c.query.Has("tenant") {
@@ -203,10 +269,11 @@ func (r ruleDecoder) channel(name string) (channel notifyq.Channel, known bool) 
 	return r.api.ruleChannel(name)
 }
 
-func (a *apiHandler) decodePolicy(body []byte, stored ...notifyq.Channel) (p notifyq.Policy, reason string, err error) {
+// decodePolicy overwrites the fields of p that the body contains.
+func (a *apiHandler) decodePolicy(body []byte, p *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
 	d, r := decoder{whole: "body", model: (*api.Policy)(nil), response: (*api.StoredPolicy)(nil)}, ruleDecoder{a, stored}
 	if !d.object(body) {
-		return p, "", d.err()
+		return "", d.err()
 	}
 	for name, value := range d.members(body) {
 		switch field := string(name); field {
@@ -230,7 +297,7 @@ func (a *apiHandler) decodePolicy(body []byte, stored ...notifyq.Channel) (p not
 			d.unknown(name)
 		}
 	}
-	return p, reason, d.err()
+	return reason, d.err()
 }
 
 // decodeObjects decodes an array of objects that Model documents. It stops at the first invalid one.

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -61,4 +62,19 @@ func TestInvalidPolicyNamesItsField(t *testing.T) {
 	s.get(t, "/policies/a%00").requireFault(t, "category")
 	s.get(t, "/policies?cursor=YSAA").requireFault(t, "cursor")
 	require.Empty(t, s.get(t, "/policies").object(t)["items"])
+}
+
+func TestPutNamesWhatItRemoved(t *testing.T) {
+	t.Parallel()
+	s := serve(t, nil)
+	for _, c := range []struct{ path, whole, part, removed string }{
+		{"/policies/news", `{"unsubscribe":true,"expireAfterSeconds":60}`, `{"unsubscribe":true}`, "expireAfterSeconds: 60"},
+		{"/tenants/acme/limits", `{"backlog":5,"paused":true,"users":3}`, `{"backlog":6}`, "paused: true; caps.users: 3"},
+		{"/limits/defaults", `{"quotas":{"SMS":{"daily":5,"monthly":9}}}`, `{"quotas":{"SMS":{"daily":7}}}`, "quotas.SMS.monthly: 9"},
+		{"/channels/SMS/budget", `{"daily":10,"reserve":2}`, `{"daily":20}`, "reserve: 2"},
+	} {
+		require.NotContains(t, string(s.do(t, http.MethodPut, c.path, c.whole).body), "removed")
+		assert.Contains(t, string(s.do(t, http.MethodPut, c.path, c.part).body), "removed "+c.removed+".")
+		require.NotContains(t, string(s.do(t, http.MethodPut, c.path, c.part).body), "removed")
+	}
 }

@@ -104,6 +104,7 @@ POST   /suppressions/import                    -       401    401     403      4
 GET    /suppressions/export                    -       401    401     403      200  403     200  200   200   200
 GET    /policies                               -       401    401     403      200  403     200  200   200   200
 DELETE /policies/{category}                    -       401    401     403      403  404     404  404   404   404
+PATCH  /policies/{category}                    -       401    401     403      403  200     200  200   200   200
 PUT    /policies/{category}                    -       401    401     403      403  200     200  200   200   200
 GET    /policies/{category}                    -       401    401     403      200  403     200  200   200   200
 POST   /policies/{category}/dry-run            -       401    401     403      403  200     200  200   200   200

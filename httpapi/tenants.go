@@ -14,6 +14,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
@@ -21,7 +22,7 @@ import (
 const limitsExample = `{"ratePerSecond": 50, "quotas": {"EMAIL": {"daily": 10000}}, "backlog": 100000}`
 
 // cappedOperations can return cap_reached.
-var cappedOperations = []string{"store-content", "set-policy", "pause-group", "start-redrive", "add-suppression", "import-suppressions"}
+var cappedOperations = []string{"store-content", "set-policy", "update-policy", "pause-group", "start-redrive", "add-suppression", "import-suppressions"}
 
 func (a *apiHandler) limitEndpoints() []endpoint {
 	text := &huma.Schema{Type: huma.TypeString}
@@ -117,13 +118,16 @@ func (a *apiHandler) changeLimits(ctx context.Context, c *call) (reply, error) {
 	if err := cmp.Or(err, d.err()); err != nil {
 		return reply{}, err
 	}
-	return c.updateLimits(ctx, reason, func(l *notifyq.TenantLimits) {
+	var warning string
+	done, err := c.updateLimits(ctx, reason, func(l *notifyq.TenantLimits) {
 		if c.request.Method == http.MethodPut {
-			*l = given
+			warning = loss.Replace("all limits", l, given)
 		} else {
 			_, _ = a.decodeLimits(c.body, l, channels...) // validated above
 		}
 	})
+	done.warning = warning
+	return done, err
 }
 
 func deleteLimits(ctx context.Context, c *call) (reply, error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
@@ -140,13 +141,15 @@ insert into @user_categories (name, definition) values ($1, $2::text::jsonb) on 
 
 // SetCategory declares or replaces a category for all tenants, so a client from [Client.ForTenant] cannot call it. The name has
 // the syntax of a channel name, and there can be 200. Waiting jobs keep their channels and times. A change is recorded
-// in the audit log.
+// in the audit log, and a warning names the removed values.
 func (c *Client) SetCategory(ctx context.Context, name string, cat Category) error {
 	if err := cmp.Or(c.checkUnscoped(), c.checkCategory(name, &cat)); err != nil {
 		return err
 	}
+	var removed []string
 	err := c.write(ctx, "set category", func(q store.Querier) error {
 		all, err := c.lockCategories(ctx, q)
+		removed = loss.Of(all[name], cat, loss.Removed)
 		if old := all[name]; err != nil || old.Title == cat.Title && slices.Equal(old.Via, cat.Via) {
 			return err
 		}
@@ -155,6 +158,9 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	if err == nil {
 		c.warnOfChannels(ctx, "set category", "Via", cat.channelNames()...)
 		c.warnOfURL(ctx, "set category")
+		if removed != nil {
+			c.warnAlways(ctx, "set category", loss.Warning(fmt.Sprintf("the whole category %q", name), removed))
+		}
 	}
 	return err
 }

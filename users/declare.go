@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/notifyq/notifyq/internal/base/loss"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -19,8 +20,6 @@ const (
 
 	declaredSQL = `
 select o.what, o.reason from @operations o where o.category collate "C" = $1 and o.actor = '` + openActor + `' order by o.id`
-	defaultPolicySQL = `
-select p.rules::text, coalesce(p.expire_after_seconds, 0) from @category_policies p where p.override = false and p.tenant = '' and p.category = $1`
 )
 
 // declarationOf identifies a value in the audit log. If a release changed the JSON of an old value, a restart would undo operators'
@@ -32,35 +31,37 @@ func declarationOf[T Category | policy.Rules](value T) string {
 
 // declare stores valid declarations, all or none.
 func (c *Client) declare(ctx context.Context, all map[string]Declaration) error {
-	var kept []string
+	var warnings []string
 	err := c.write(ctx, "declare categories", func(q store.Querier) error {
-		kept = nil
+		warnings = nil
 		stored, err := c.lockCategories(ctx, q)
 		if err != nil {
 			return err
 		}
 		for _, name := range slices.Sorted(maps.Keys(all)) {
-			differing, err := c.declareOne(ctx, q, stored, name, all[name])
+			found, err := c.declareOne(ctx, q, stored, name, all[name])
 			if err != nil {
 				return within(fmt.Sprintf("Categories[%s].", name), err)
 			}
-			kept = append(kept, differing...)
+			warnings = append(warnings, found...)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	for _, what := range kept {
-		c.warn(ctx, "open", fmt.Sprintf("The %s differs from its declaration, because it was changed or deleted since. That change stays.", what))
+	for _, text := range warnings {
+		if text != "" {
+			c.warnAlways(ctx, "open", text)
+		}
 	}
 	return nil
 }
 
-// declareOne treats the category and its policy separately, and names those that keep an operator's change.
-func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[string]Category, name string, d Declaration) (kept []string, _ error) {
+// declareOne treats the category and its policy separately. It returns a warning for each, which may be empty.
+func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[string]Category, name string, d Declaration) (warnings []string, _ error) {
 	history := map[string][]string{}
-	var action, reason, storedCategory, storedPolicy string
+	var action, reason string
 	var row store.Policy
 	rules, err := c.core.Rules(d.Policy)
 	if err == nil {
@@ -70,34 +71,94 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 		})
 	}
 	if err == nil {
-		err = c.query(ctx, q, defaultPolicySQL, []any{name}, []any{&row.Rules, &row.ExpireAfterSeconds}, func() error {
-			storedPolicy = declarationOf(policy.Decode(row).Rules)
-			return nil
-		})
+		row, err = c.core.Store.DefaultPolicy(ctx, q, name)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if cat, ok := stored[name]; ok {
-		storedCategory = declarationOf(cat)
+
+	cat := declaring[Category]{subject: fmt.Sprintf("category %q", name), history: history["set_category"]}
+	cat.next = Category{Title: d.Title, Via: d.Via}
+	cat.old, cat.exists = stored[name]
+	if cat.supersedes() {
+		if err := c.storeCategory(ctx, q, stored, name, cat.next, cat.by()); err != nil {
+			return nil, err
+		}
 	}
-	cat := Category{Title: d.Title, Via: d.Via}
-	if by := (store.By{Actor: openActor, Reason: declarationOf(cat)}); supersedes(by.Reason, storedCategory, history["set_category"]) {
-		err = c.storeCategory(ctx, q, stored, name, cat, by)
-	} else if by.Reason != storedCategory {
-		kept = append(kept, fmt.Sprintf("category %q", name))
+	warnings = append(warnings, cat.warning(func(next Category, kind loss.Kind) []string { return loss.Of(cat.old, next, kind) }))
+
+	p := declaring[policy.Rules]{subject: fmt.Sprintf("policy %q", name), history: history["set_policy"], next: rules}
+	p.old, p.exists = policy.Decode(row).Rules, row.Rules != ""
+	if key := (store.PolicyKey{Category: name}); p.supersedes() {
+		// An operator may have changed the policy since it was read. Locking it earlier would need the right to change it.
+		if row, p.exists, err = c.core.Store.LockPolicy(ctx, q, key); err != nil {
+			return nil, err
+		}
+		if p.old = policy.Decode(row).Rules; p.supersedes() || !p.exists {
+			text, _ := json.Marshal(rules)
+			err = c.core.Store.SetPolicy(ctx, q, key, string(text), p.by())
+		}
 	}
-	if by := (store.By{Actor: openActor, Reason: declarationOf(rules)}); err == nil && supersedes(by.Reason, storedPolicy, history["set_policy"]) {
-		text, _ := json.Marshal(rules)
-		err = c.core.Store.SetPolicy(ctx, q, store.PolicyKey{Category: name}, string(text), by)
-	} else if by.Reason != storedPolicy {
-		kept = append(kept, fmt.Sprintf("policy %q", name))
-	}
-	return kept, err
+	return append(warnings, p.warning(policy.Decode(row).Lost)), err
 }
 
-// supersedes reports whether a declaration replaces what is stored. A new one always does. An earlier one returns in a rollback, but
-// also when an old process restarts during a deployment, so it replaces only another declaration and not an operator's change.
-func supersedes(declaration, stored string, history []string) bool {
-	return !slices.Contains(history, declaration) || declaration != stored && stored == history[len(history)-1]
+// declaring compares a declared category or policy with the stored one.
+type declaring[T Category | policy.Rules] struct {
+	subject   string
+	old, next T
+	exists    bool     // old is stored
+	history   []string // the declarations that were stored, oldest first
+}
+
+func (d *declaring[T]) by() store.By {
+	return store.By{Actor: openActor, Reason: declarationOf(d.next)}
+}
+
+func (d *declaring[T]) isStored(declaration string) bool {
+	return d.exists && declarationOf(d.old) == declaration
+}
+
+// supersedes reports whether the declaration replaces what is stored. A new one always does. An earlier one returns in a rollback,
+// but also when an old process restarts during a deployment, so it replaces only another declaration and not an operator's change.
+func (d *declaring[T]) supersedes() bool {
+	next := declarationOf(d.next)
+	return !slices.Contains(d.history, next) || !d.isStored(next) && d.isStored(d.history[len(d.history)-1])
+}
+
+// warning describes what the declaration loses or leaves alone, or returns "". lost compares old with another value.
+func (d *declaring[T]) warning(lost func(T, loss.Kind) []string) string {
+	next, last := declarationOf(d.next), ""
+	if len(d.history) > 0 {
+		last = d.history[len(d.history)-1]
+	}
+	describe := func(format string, values []string) string {
+		if len(values) == 0 {
+			return ""
+		}
+		return fmt.Sprintf(format, d.subject, loss.List(values))
+	}
+	switch {
+	case d.isStored(next) || !d.exists && last == "":
+		return ""
+	case !d.supersedes():
+		return fmt.Sprintf("The %s differs from its declaration, because it was changed or deleted since. That change stays.", d.subject)
+	case !d.exists:
+		return fmt.Sprintf("The %s was deleted, but a new declaration has stored it again.", d.subject)
+	case !d.isStored(last):
+		const format = "A new declaration of the %s replaced an operator's change. It had %s. Declare the values that should stay."
+		// The history has only hashes. If this finds the last declaration, it shows exactly what the operator changed or removed.
+		for mix := range loss.Mixes(d.old, d.next) {
+			if declarationOf(mix) == last {
+				return describe(format, lost(mix, loss.Changed))
+			}
+		}
+		return describe(format, lost(d.next, loss.Replaced))
+	case !slices.Contains(d.history, next): // an ordinary deployment
+		return ""
+	}
+	kind := loss.Replaced
+	if slices.Index(d.history, next) < slices.Index(d.history, last) { // it also undoes what the newer one removed
+		kind = loss.Changed
+	}
+	return describe("The %s returned to a declaration that was used before. It had %s. If this process is outdated, restart a current one.", lost(d.next, kind))
 }

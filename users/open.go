@@ -68,7 +68,7 @@ type Observer interface {
 // [notifyq.ErrSchema] if that is needed.
 //
 // An operator's change to a category or policy stays until a process declares a value that it never had before. Otherwise, the
-// declaration of the process that started last applies.
+// declaration of the process that started last applies. A warning names the values that are lost in either way.
 func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	channels := slices.Concat(slices.Collect(maps.Keys(s.Worker.Providers)), slices.Collect(maps.Keys(s.Remote)))
 	slices.Sort(channels)

@@ -386,3 +386,72 @@ func TestMisspelledNamesGetAWarning(t *testing.T) {
 	require.Equal(t, 4, strings.Count(logs.String(), "operation.warning"), "each mistake is logged once")
 	require.Contains(t, warningOf(device(plain.In(a.begin()), "push")), `Did you mean "PUSH"`)
 }
+
+func TestOpenNamesTheValuesThatItLoses(t *testing.T) {
+	t.Parallel()
+	type edit = func(*users.Declaration)
+	same := func(*users.Declaration) {}
+	zone := func(d *users.Declaration) { d.Policy.TimeZone = "UTC" }
+	expiry := func(d *users.Declaration) { d.Policy.ExpireAfter = 10 * time.Minute }
+	title := func(d *users.Declaration) { d.Title = "News" }
+	digest := func(d *users.Declaration) { d.Via[1].Digest = time.Hour }
+	noPush := func(d *users.Declaration) { d.Via = d.Via[:2] }
+	for name, c := range map[string]struct {
+		before         []edit // deployments after the first
+		operator, last edit
+		want           string
+	}{
+		"an ordinary deployment":     {[]edit{expiry}, nil, zone, ""},
+		"a dropped expiry":           {nil, expiry, zone, `policy \"news\" replaced an operator's change. It had expireAfterSeconds: 600.`},
+		"an adopted expiry":          {nil, expiry, func(d *users.Declaration) { expiry(d); zone(d) }, ""},
+		"another expiry":             {nil, expiry, func(d *users.Declaration) { d.Policy.ExpireAfter = time.Hour }, "It had expireAfterSeconds: 600."},
+		"a dropped digest":           {nil, digest, title, "It had via.EMAIL.digest: 1h0m0s."},
+		"a channel that comes back":  {nil, noPush, title, "It had via: without {channel: PUSH}."},
+		"an old process":             {[]edit{expiry}, nil, same, "used before. It had expireAfterSeconds: 600."},
+		"an old process's channel":   {[]edit{noPush}, nil, same, "used before. It had via: without {channel: PUSH}."},
+		"a new process after an old": {[]edit{expiry, same}, nil, expiry, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := dbtest.New(t)
+			var logs bytes.Buffer
+			start := func(e edit) *users.App {
+				logs.Reset()
+				return openApp(t, db, func(s *users.Setup, d *users.Declaration) {
+					s.Client.Logger = slog.New(slog.NewJSONHandler(&logs, &slog.HandlerOptions{Level: slog.LevelWarn}))
+					e(d)
+				})
+			}
+			app := start(same)
+			require.Empty(t, logs.String())
+			for _, e := range c.before {
+				start(e)
+			}
+			if c.operator != nil {
+				d := newSetup(t, db).Categories["news"]
+				c.operator(&d)
+				require.NoError(t, app.Queue.Policies().Set(t.Context(), "news", *d.Policy, op))
+				require.NoError(t, app.Users.SetCategory(t.Context(), "news", users.Category{Title: d.Title, Via: d.Via}))
+			}
+			if start(c.last); c.want == "" {
+				require.Empty(t, logs.String())
+			} else {
+				require.Contains(t, logs.String(), c.want)
+			}
+		})
+	}
+}
+
+func TestReplacingACategoryOrUserNamesWhatItRemoved(t *testing.T) {
+	t.Parallel()
+	app := openApp(t, dbtest.New(t))
+	ctx, warnings := app.Queue.WithWarnings(t.Context())
+	ann := person("ann", "ann@example.com")
+	ann.Locale = "de"
+	require.NoError(t, app.Users.Put(ctx, ann))
+	require.Empty(t, warnings())
+	require.NoError(t, app.Users.Put(ctx, users.User{ID: "ann", Name: "Ann", Addresses: map[notifyq.Channel]string{notifyq.ChannelSMS: "+14155550123"}}))
+	require.NoError(t, app.Users.SetCategory(ctx, "news", users.Category{Via: []users.Via{{Channel: users.Inbox}, {Channel: email, Delay: time.Hour}}}))
+	require.Equal(t, `This replaced a stored user and removed addresses.EMAIL; locale. `+
+		`This replaced the whole category "news" and removed via: {channel: PUSH}.`, warnings())
+}

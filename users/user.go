@@ -110,7 +110,7 @@ returning u.id, u.ref`
 
 // Put creates or replaces up to 1,000 users with up to 100,000 preferences, all or none. It removes the addresses that a user no
 // longer lists, and keeps devices, preferences and the inbox. Waiting jobs follow a changed address, and so does an unsubscribe.
-// A user who is unchanged is neither written nor locked.
+// A user who is unchanged is neither written nor locked. A warning names the removed fields.
 //
 // If several users are invalid, the error joins one [notifyq.InvalidError] for each, in their order; see [errors.Join].
 // It returns [notifyq.ErrCapReached] if new users do not fit into the tenant's cap.
@@ -143,6 +143,9 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 		c.warn(ctx, "put users", "A user was stored without Addresses, so their addresses were removed and the jobs that wait for them will be cancelled. "+
 			"Always give the whole user. To remove all addresses on purpose, give an empty Addresses.")
 	}
+	if err == nil {
+		c.warnOfRemovedFields(ctx, rows)
+	}
 	return err
 }
 
@@ -152,6 +155,7 @@ type userRow struct {
 	field     string // prefixes the names in errors
 	addresses []contact
 	choices   []Preference // those that change something
+	removed   []string     // the names of the stored fields that it omits
 	unchanged bool
 	emptied   bool // Addresses is nil, and the stored user has some
 	err       error
@@ -159,6 +163,22 @@ type userRow struct {
 
 func (r *userRow) beingErased() error {
 	return invalid(r.field+"ID", "must not name a user who is being erased; repeat the erasure to finish it")
+}
+
+// noteRemoved skips the removal of all addresses, which is deliberate or has its own warning.
+func (r *userRow) noteRemoved(old *User, addresses []contact) {
+	for field, gone := range map[string]bool{
+		"name": old.Name != "" && r.Name == "", "locale": old.Locale != "" && r.Locale == "", "timeZone": old.TimeZone != "" && r.TimeZone == "",
+	} {
+		if gone {
+			r.removed = append(r.removed, field)
+		}
+	}
+	for _, k := range addresses {
+		if len(r.addresses) > 0 && !slices.ContainsFunc(r.addresses, func(a contact) bool { return a.channel == k.channel }) {
+			r.removed = append(r.removed, "addresses."+string(k.channel))
+		}
+	}
 }
 
 // checkUsers returns an error only for the whole call. Each row has its own.
@@ -224,6 +244,7 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 		})
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
 		r.emptied = r.Addresses == nil && len(stored) > 0
+		r.noteRemoved(&u, stored)
 		r.unchanged = u.Name == r.Name && u.Locale == r.Locale && u.TimeZone == r.TimeZone && len(r.choices) == 0 && len(stored) == len(r.addresses)
 		for _, a := range r.addresses {
 			r.unchanged = r.unchanged && slices.ContainsFunc(stored, func(k contact) bool { return k.channel == a.channel && k.address == a.address })

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/base/suggest"
 )
 
@@ -48,6 +49,12 @@ func (c *Client) warn(ctx context.Context, action, text string) {
 	if c.logged.admit(text) {
 		c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 	}
+}
+
+// warnAlways is like warn for a lost value, which the limit on logged warnings must not hide.
+func (c *Client) warnAlways(ctx context.Context, action, text string) {
+	c.core.Collect(ctx, text)
+	c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 }
 
 // warnOfURL is no refusal, because the handler can be mounted below any prefix.
@@ -94,6 +101,17 @@ func (c *Client) warnOfAddresses(ctx context.Context, users []User) {
 		channels = slices.AppendSeq(channels, maps.Keys(users[i].Addresses))
 	}
 	c.warnOfChannels(ctx, "put users", "Addresses", channels...)
+}
+
+// warnOfRemovedFields names no user and no value, because they are personal.
+func (c *Client) warnOfRemovedFields(ctx context.Context, rows []*userRow) {
+	var fields []string
+	for _, r := range rows {
+		fields = append(fields, r.removed...)
+	}
+	if slices.Sort(fields); fields != nil {
+		c.warn(ctx, "put users", loss.Warning("a stored user", slices.Compact(fields)))
+	}
 }
 
 // warnOfExtra names the entries of Notice.Extra that no job or inbox item of the category can use.

@@ -246,7 +246,7 @@ func (c *caller) users() {
 func (c *caller) settings() {
 	c.path["Name"] = "acme-app"
 	c.call("import-suppressions", "address,type,channel\ngone@example.com,bounce,EMAIL\n", "200")
-	c.run(`set-policy get-policy dry-run-policy set-budget set-default-limits update-default-limits set-limits update-limits get-limits
+	c.run(`set-policy update-policy get-policy dry-run-policy set-budget set-default-limits update-default-limits set-limits update-limits get-limits
 		set-tenant-senders get-tenant-senders create-tenant-key rotate-tenant-key list-tenant-keys`)
 	c.run(lists)
 	c.run(`revoke-tenant-key delete-tenant-senders delete-default-limits delete-budget delete-policy delete-limits remove-suppressions

@@ -194,7 +194,7 @@ var problemCases = map[ProblemCode]struct {
 		func(s *snapshot) {
 			s.results = []store.Results{{Channel: "EMAIL", WrongCategory: store.Warned{Jobs: 1}}}
 		},
-		LevelWarning, withAdvice, "No policy applied, because the category has the wrong case in 1 recent EMAIL job.", "",
+		LevelWarning, withAdvice, "The policy did not apply in full, because the category has the wrong case in 1 recent EMAIL job.", "",
 	},
 	ProblemComplaintRate: {
 		func(s *snapshot) { s.reputations = []store.Reputation{groupRates("acme", "spring", 5000, 0, 3)} },

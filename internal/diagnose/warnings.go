@@ -378,8 +378,8 @@ func (s *snapshot) warningProblems() (all []Problem) {
 		r := &s.results[i]
 		add(ProblemPayloadIgnored, r.Channel, r.Ignored, store.WarningIgnored, "The provider ignored misspelled payload members of",
 			"Correct the members that the jobs' warnings name. If such a member is your own, start its name with an underscore.")
-		add(ProblemCategoryMismatch, r.Channel, r.WrongCategory, store.WarningCategory, "No policy applied, because the category has the wrong case in",
-			"Spell the category as in its policy. Until then, the jobs get no quiet hours, limits or unsubscribe links.")
+		add(ProblemCategoryMismatch, r.Channel, r.WrongCategory, store.WarningCategory, "The policy did not apply in full, because the category has the wrong case in",
+			"Spell the category as in its policy. Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links.")
 	}
 	return all
 }

@@ -68,7 +68,39 @@ func (s *Store) AuditCategory(ctx context.Context, tx Querier, what, category st
 	return err
 }
 
-const selectPoliciesSQL = `select p.override, p.tenant, p.category, p.rules::text, p.updated_at, coalesce(p.expire_after_seconds, 0) from @category_policies p`
+const (
+	policyColumnsSQL  = `p.override, p.tenant, p.category, p.rules::text, p.updated_at, coalesce(p.expire_after_seconds, 0)`
+	selectPoliciesSQL = `select ` + policyColumnsSQL + ` from @category_policies p`
+)
+
+func scanPolicy(row pgx.CollectableRow) (p Policy, err error) {
+	err = row.Scan(&p.Override, &p.Tenant, &p.Category, &p.Rules, timeScanner{&p.UpdatedAt}, &p.ExpireAfterSeconds)
+	return p, err
+}
+
+// The insert makes concurrent first changes wait for each other. Its time shows that the row is new.
+var lockPolicySQL = register(`
+insert into @category_policies as p (override, tenant, category, rules, updated_at) values ($1, $2, $3, jsonb_build_object(), 'epoch')
+on conflict (override, tenant, category) do update set updated_at = p.updated_at
+returning ` + policyColumnsSQL)
+
+// LockPolicy locks and returns a policy's row. It creates an empty one if necessary, so call SetPolicy next or roll back.
+func (s *Store) LockPolicy(ctx context.Context, tx Querier, k PolicyKey) (p Policy, existed bool, err error) {
+	found, err := collect(ctx, tx, s.sql(lockPolicySQL), []any{k.Override, k.Tenant, k.Category}, scanPolicy)
+	if err != nil {
+		return p, false, err
+	}
+	return found[0], found[0].UpdatedAt.Unix() != 0, nil
+}
+
+// DefaultPolicy returns a category's default policy. Its Rules are empty if there is none.
+func (s *Store) DefaultPolicy(ctx context.Context, q Querier, category string) (Policy, error) {
+	found, err := collectPinned(ctx, q, s.sql(policiesSQL), policyKeyColumns.args([]PolicyKey{{Category: category}}, false), scanPolicy)
+	if len(found) == 0 {
+		return Policy{}, err
+	}
+	return found[0], err
+}
 
 var policyKeyColumns = columns[PolicyKey]{
 	{"override", "boolean", of(func(k *PolicyKey) pgtype.Bool { return boolean(k.Override) })},
@@ -105,10 +137,7 @@ func (s *Store) ListPolicies(ctx context.Context, pool *pgxpool.Pool, tenant *st
 func (s *Store) readPolicies(ctx context.Context, pool *pgxpool.Pool, st statement, args ...any) (found []Policy, err error) {
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(st), args...).Query(func(rows pgx.Rows) (err error) {
-			found, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (p Policy, err error) {
-				err = row.Scan(&p.Override, &p.Tenant, &p.Category, &p.Rules, timeScanner{&p.UpdatedAt}, &p.ExpireAfterSeconds)
-				return p, err
-			})
+			found, err = pgx.CollectRows(rows, scanPolicy)
 			return err
 		})
 	})

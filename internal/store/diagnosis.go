@@ -232,10 +232,10 @@ func (s *Store) Stalled(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 // WarningNoLink is the warning of a job that was sent with its unsubscribe placeholder.
 const WarningNoLink = "the unsubscribe placeholder was sent as text, because no policy enables links for this job"
 
-// The starts of the warnings about ignored payload members, and about a category that differs from a policy's only in case.
+// The fixed parts of the warnings about ignored payload members, and about a category that differs from a policy's only in case.
 const (
 	WarningIgnored  = "the provider ignored payload members: "
-	WarningCategory = "no policy applied, because category names are case-sensitive"
+	WarningCategory = "because category names are case-sensitive"
 )
 
 // WarningHint follows a misspelled name in those warnings.

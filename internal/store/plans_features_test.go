@@ -119,6 +119,7 @@ func (p *planTables) policyPlans() map[string]planned {
 	return map[string]planned{
 		"load":          {sql: p.store.sql(policiesSQL), args: policyKeyColumns.args([]PolicyKey{{Category: "a"}}, true), reads: []string{policies}},
 		"list":          {sql: p.store.sql(listPoliciesSQL), args: []any{false, "", "", "a", planBatch}, reads: []string{policies}},
+		"lock":          {sql: p.store.sql(lockPolicySQL), args: []any{false, "", "a"}},
 		"waits":         {sql: p.store.sql(policyWaitsSQL), args: []any{"", planBatch}, reads: []string{waiting}},
 		"expiries":      {sql: p.store.sql(expiriesSQL), args: []any{ids}, reads: expiry},
 		"mark expired":  {sql: p.store.sql(markExpiredSQL), args: []any{ids}, reads: expiry},

@@ -17,16 +17,17 @@ import (
 
 func policiesCommand() command {
 	return command{
-		name: "policies", args: "[show|set|delete CATEGORY]", summary: "list or change the limits, quiet hours and expiry of categories",
-		more: "set replaces the whole policy. show prints the policy in effect, in the format that set reads:\n" +
+		name: "policies", args: "[show|update|set|delete CATEGORY]", summary: "list or change the limits, quiet hours and expiry of categories",
+		more: "update changes only the given members, and false, 0, \"\" or [] removes one. A tenant's first update starts from the default.\n" +
+			"set replaces the whole policy. show prints the policy in effect, in the format that both read:\n" +
 			`  {"limits": [{"max": 2, "windowSeconds": 86400}], "unsubscribe": true, "expireAfterSeconds": 172800,` + "\n" +
 			`   "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`,
 		example: "notifyq policies show marketing -tenant acme",
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			tenant := flags.String("tenant", "", "use this `tenant`'s override instead of the default")
-			given := flags.String("policy", "", "the policy to set: `JSON`, @FILE, or - for standard input")
-			dryRun := flags.Bool("dry-run", false, "with set: count the pending jobs that would expire, without storing the policy")
+			given := flags.String("policy", "", "the policy, or the members to update: `JSON`, @FILE, or - for standard input")
+			dryRun := flags.Bool("dry-run", false, "with update or set: count the pending jobs that would expire, without storing the policy")
 			return func(s *session, ctx context.Context, args []string) error {
 				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
@@ -35,8 +36,8 @@ func policiesCommand() command {
 				if *tenant != "" {
 					query.Set("tenant", *tenant)
 				}
-				if (len(args) > 0 && args[0] == "set") != (*given != "") {
-					return usageError("set and -policy must be used together")
+				if (len(args) > 0 && policyMethods[args[0]] != "") != (*given != "") {
+					return usageError("update and set need -policy, and other actions do not take it")
 				}
 				if *dryRun {
 					return s.dryRunPolicy(ctx, args, query, *given)
@@ -49,6 +50,9 @@ func policiesCommand() command {
 		},
 	}
 }
+
+// policyMethods has the actions that take a policy.
+var policyMethods = map[string]string{"update": http.MethodPatch, "set": http.MethodPut}
 
 type storedPolicy api.StoredPolicy
 
@@ -79,7 +83,7 @@ func (s *session) listPolicies(ctx context.Context, query url.Values) error {
 
 func (s *session) policyAction(ctx context.Context, args []string, query url.Values, given string, reason *string) (err error) {
 	if len(args) != 2 || args[1] == "" {
-		return usageError("expected show, set or delete, and one category")
+		return usageError("expected show, update, set or delete, and one category")
 	}
 	action, path := args[0], "/policies/"+url.PathEscape(args[1])+"?"
 	var p storedPolicy
@@ -87,9 +91,9 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 	switch action {
 	case "show":
 		raw, err = s.get(ctx, path+query.Encode(), &p)
-	case "set":
+	case "update", "set":
 		if raw, err = s.policyRequest(ctx, given, reason); err == nil {
-			raw, err = s.request(ctx, http.MethodPut, path+query.Encode(), raw, &p)
+			raw, err = s.request(ctx, policyMethods[action], path+query.Encode(), raw, &p)
 		}
 		if err == nil {
 			s.warnOfUnusedCategory(ctx, args[1], query)
@@ -101,7 +105,7 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 		query.Set("reason", *reason)
 		raw, err = s.request(ctx, http.MethodDelete, path+query.Encode(), nil, &p)
 	default:
-		return usageError("unknown action %s: expected show, set or delete", action)
+		return usageError("unknown action %s: expected show, update, set or delete", action)
 	}
 	switch {
 	case hasStatus(err, http.StatusNotFound):
@@ -110,10 +114,10 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 		return err
 	case s.json:
 		return s.object(raw)
-	case action == "set":
+	case policyMethods[action] != "":
 		s.println("Policy stored. " + p.Category + " now uses the " + p.kind() + ".")
-		if p.ExpireAfterSeconds > 0 { // shows a wrong unit
-			s.println("Its jobs expire after " + (time.Duration(p.ExpireAfterSeconds) * time.Second).String() + ".")
+		if seconds := p.ExpireAfterSeconds + p.InheritedExpireAfterSeconds; seconds > 0 { // shows a wrong unit
+			s.println("Its jobs expire after " + (time.Duration(seconds) * time.Second).String() + ".")
 		}
 	case action == "delete":
 		s.println("Policy deleted.")
@@ -121,11 +125,7 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 		if p.InheritedExpireAfterSeconds > 0 {
 			s.warn("The default policy's expiry of " + count(p.InheritedExpireAfterSeconds, "second") + " also applies.")
 		}
-		rules := api.Policy{
-			Essential: p.Essential, Unsubscribe: p.Unsubscribe, Limits: p.Limits, QuietHours: p.QuietHours, TimeZone: string(p.TimeZone),
-			FallbackOnUndeliveredSeconds: p.FallbackOnUndeliveredSeconds, ExpireAfterSeconds: p.ExpireAfterSeconds,
-		}
-		if raw, err = json.Marshal(rules); err == nil {
+		if raw, err = json.Marshal((*api.StoredPolicy)(&p).Policy()); err == nil {
 			err = s.object(raw)
 		}
 	}
@@ -146,7 +146,7 @@ func (s *session) warnOfUnusedCategory(ctx context.Context, category string, sco
 	for i := range newest.Items {
 		used = append(used, string(newest.Items[i].Category))
 	}
-	remedy := "The policy applies only to jobs with exactly this category."
+	remedy := "The policy applies only to jobs with this category."
 	if closest := suggest.Closest(category, used); closest != "" {
 		remedy = fmt.Sprintf("Did you mean %q?", closest)
 	}
@@ -155,7 +155,10 @@ func (s *session) warnOfUnusedCategory(ctx context.Context, category string, sco
 
 func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Values, given string) error {
 	if given == "" || len(args) != 2 || args[1] == "" {
-		return usageError("-dry-run requires set and one category")
+		return usageError("-dry-run requires update or set, and one category")
+	}
+	if args[0] == "update" {
+		query.Set("update", "true")
 	}
 	body, err := s.policyRequest(ctx, given, new("dry run"))
 	total := 0

@@ -78,3 +78,42 @@ func TestMistakesWithStoredSafeguardsNameTheRemedy(t *testing.T) {
 	entry := &apiError{status: http.StatusUnauthorized, client: &client{key: "0123456789abcdef:*:read", keyFrom: envKey}}
 	require.ErrorContains(t, entry, "use only the part before the first colon")
 }
+
+const nightsAndLimit = `"limits":[{"max":2,"windowSeconds":60}],"quietHours":[{"from":"21:00","until":"08:00"}],"timeZone":"UTC"`
+
+func TestPoliciesUpdateChangesOnlyTheGivenMembers(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	update := func(policy string, flags ...string) string {
+		t.Helper()
+		return l.ok(t, append([]string{"policies", "update", "news", "-policy", policy, "-reason", "r"}, flags...)...)
+	}
+	update(`{` + nightsAndLimit + `}`)
+	require.NotContains(t, update(`{"unsubscribe":true,"expireAfterSeconds":600}`), "Warning")
+	const whole = `{"unsubscribe":true,"expireAfterSeconds":600,` + nightsAndLimit + `}`
+	require.JSONEq(t, whole, l.ok(t, "policies", "show", "news"))
+
+	require.Contains(t, update(`{"limits":[]}`, "-tenant", "acme"), "expire after 10m0s")
+	require.JSONEq(t, `{"unsubscribe":true,"quietHours":[{"from":"21:00","until":"08:00"}],"timeZone":"UTC"}`,
+		l.run(t, "policies", "show", "news", "-tenant", "acme").out)
+	require.Contains(t, update(`{"unsubscribe":false}`, "-tenant", "acme"), "The unsubscribe links stay")
+
+	require.Contains(t, update(`{"limits":null,"essential":null}`), "null does not change limits.")
+	require.Contains(t, update(`{"quietHours":[{"from":"22:00","until":"07:00"}]}`, "-dry-run"), "was not stored", "it has the stored time zone")
+	for bad, field := range map[string]string{`{"timeZone":""}`: "timeZone", `{"essential":true}`: "unsubscribe", `{"limit":[]}`: "limit"} {
+		got := l.run(t, "policies", "update", "news", "-policy", bad, "-reason", "r")
+		require.NotEqual(t, exitDone, got.code, bad)
+		require.Contains(t, got.err, field)
+	}
+	require.JSONEq(t, whole, l.ok(t, "policies", "show", "news"))
+	update(`{"unsubscribe":false,"expireAfterSeconds":0,"limits":[],"quietHours":[],"timeZone":""}`)
+	require.JSONEq(t, `{}`, l.ok(t, "policies", "show", "news"))
+}
+
+func TestPoliciesSetNamesWhatItRemoved(t *testing.T) {
+	t.Parallel()
+	l := newLive(t)
+	l.ok(t, "policies", "set", "news", "-policy", `{`+nightsAndLimit+`}`, "-reason", "r")
+	require.Contains(t, l.run(t, "policies", "set", "news", "-policy", `{"unsubscribe":true}`, "-reason", "r").err,
+		"removed limits: {max: 2, window: 1m0s}; quietHours: 21:00 to 08:00; timeZone: UTC.")
+}

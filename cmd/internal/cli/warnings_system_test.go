@@ -57,7 +57,7 @@ func TestSystemActionsThatMissTheirTargetWarn(t *testing.T) {
 		{"policies delete news -tenant Acme", acme, exitNotFound},
 		{"policies set acme-news -policy {}", "", exitDone},
 		{"policies set acme-new -policy {} -tenant acme", `No recent job has the category "acme-new". Did you mean "acme-news"?`, exitDone},
-		{"policies set login -policy {}", "applies only to jobs with exactly this category", exitDone},
+		{"policies set login -policy {}", "applies only to jobs with this category", exitDone},
 		{"webhooks create a -to https://example.test/a", "only the events of jobs without a tenant", exitDone},
 		{"webhooks create a -to https://example.test/a -tenant acme", "", exitDone},
 		{"senders set Acme a.example", acme, exitDone},

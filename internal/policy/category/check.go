@@ -86,7 +86,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 			}
 			if err != nil {
 				c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
-				v = gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitUnusable, j.Tenant), Delay: unusableFor}
+				v = gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitUnusable, j.Tenant, j.Category), Delay: unusableFor}
 			}
 			if !v.Until.IsZero() {
 				v.Until = v.Until.Add(-c.Advanced)
@@ -177,12 +177,12 @@ func (p *Policy) verdict(j *store.Claimed, now time.Time) (v gate.Verdict, err e
 		}
 		for _, t := range []time.Time{now, now.Add(margin)} {
 			if opening, _ := Opening(periods, j.Channel, t.In(zone)); opening.After(t) {
-				return gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitQuiet, j.Tenant), Until: opening, Delay: opening.Sub(now)}, nil
+				return gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitQuiet, j.Tenant, j.Category), Until: opening, Delay: opening.Sub(now)}, nil
 			}
 		}
 	}
 	if len(limits) > 0 {
-		v.Quota = &ratelimit.Quota{Category: j.Category, Limits: limits, WaitsFor: p.wait(WaitLimit, j.Tenant)}
+		v.Quota = &ratelimit.Quota{Category: p.Row.Category, Limits: limits, WaitsFor: p.wait(WaitLimit, j.Tenant, j.Category)}
 	}
 	return v, p.Err
 }

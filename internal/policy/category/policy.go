@@ -118,13 +118,13 @@ func withDefaults(keys []store.PolicyKey) []store.PolicyKey {
 	return slices.Collect(maps.Keys(all))
 }
 
-// match is the policy in effect for a key. Without one, warning is set if a policy's category differs only in case.
+// match is the policy in effect for a key. warning is set if the key has none, but a policy's category differs only in case.
 type match struct {
 	policy  *Policy
 	warning string
 }
 
-// loadMatches is like Load, but also looks for categories in another case.
+// loadMatches is like Load, but a key without a policy gets the restrictions of one whose category differs only in case.
 func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.PolicyKey) (map[store.PolicyKey]match, error) {
 	rows, err := s.Policies(ctx, pool, withDefaults(keys), true)
 	if err != nil {
@@ -132,15 +132,40 @@ func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys [
 	}
 	found, matches := inEffect(keys, rows), make(map[store.PolicyKey]match)
 	for _, k := range keys {
-		m := match{policy: found[k]}
-		for _, row := range rows {
-			if m.policy == nil && strings.EqualFold(row.Category, k.Category) && (!row.Override || row.Tenant == k.Tenant) {
-				m.warning = store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + "?)"
-			}
+		if matches[k] = (match{policy: found[k]}); found[k] == nil {
+			matches[k] = inOtherCase(k, rows)
 		}
-		matches[k] = m
 	}
 	return matches, nil
+}
+
+// inOtherCase takes only what holds mail back. A misspelled category must not become essential, and SQL finds the expiry and
+// the wait for reports by the exact name. Among several spellings, it prefers lower case.
+func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
+	var similar []store.Policy
+	for _, row := range rows {
+		if strings.EqualFold(row.Category, k.Category) && (!row.Override || row.Tenant == k.Tenant) {
+			similar = append(similar, row)
+		}
+	}
+	slices.SortFunc(similar, func(a, b store.Policy) int { return cmp.Compare(b.Category, a.Category) })
+	for _, row := range similar {
+		other := Key(k.Tenant, row.Category)
+		p := inEffect([]store.PolicyKey{other}, similar)[other]
+		reason := store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + "?)"
+		if !p.Essential && (p.Unsubscribe || len(p.Limits)+len(p.QuietHours) > 0 || p.Err != nil) {
+			p.Rules = Rules{Unsubscribe: p.Unsubscribe, Limits: p.Limits, QuietHours: p.QuietHours, TimeZone: p.TimeZone}
+			return match{p, "only the policy's limits, quiet hours and unsubscribe links applied, " + reason}
+		}
+		m.warning = cmp.Or(m.warning, "no policy applied, "+reason)
+	}
+	return m
+}
+
+// ForJob returns the policy that workers apply to a job, or nil.
+func ForJob(ctx context.Context, s *store.Store, pool *pgxpool.Pool, k store.PolicyKey) (*Policy, error) {
+	matches, err := loadMatches(ctx, s, pool, []store.PolicyKey{k})
+	return matches[k].policy, err
 }
 
 func inEffect(keys []store.PolicyKey, rows []store.Policy) map[store.PolicyKey]*Policy {

@@ -1,6 +1,7 @@
 package category
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
@@ -17,6 +18,18 @@ type Period struct {
 	Until   int            `json:"until"`
 	Days    []time.Weekday `json:"days,omitempty"` // on which it starts; empty means all
 	Channel string         `json:"channel,omitempty"`
+}
+
+// String returns a text such as "21:00 to 08:00 on [Saturday Sunday] for SMS".
+func (p Period) String() string {
+	text := fmt.Sprintf("%02d:%02d to %02d:%02d", p.From/60, p.From%60, p.Until/60, p.Until%60)
+	if len(p.Days) > 0 {
+		text += fmt.Sprint(" on ", p.Days)
+	}
+	if p.Channel != "" {
+		text += " for " + p.Channel
+	}
+	return text
 }
 
 func (p *Period) covers(channel string) bool { return p.Channel == "" || p.Channel == channel }

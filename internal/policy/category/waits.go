@@ -22,8 +22,8 @@ const (
 
 // wait returns the value of waits_for. It includes the revision, because a worker can record a wait after the policy has
 // changed. Waking jobs only at the time of the change would miss that job.
-func (p *Policy) wait(reason, tenant string) string {
-	return Wait{Reason: reason, Tenant: tenant, Category: p.Row.Category, revision: p.revision}.encode()
+func (p *Policy) wait(reason, tenant, category string) string {
+	return Wait{Reason: reason, Tenant: tenant, Category: category, revision: p.revision}.encode()
 }
 
 // revisionOf is empty if there is no policy.
@@ -87,13 +87,13 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 	for i := range waits {
 		keys[i] = ParseWait(waits[i]).key()
 	}
-	policies, err := Load(ctx, s, pool, keys)
+	matches, err := loadMatches(ctx, s, pool, keys)
 	if err != nil {
 		return 0, err
 	}
 	outdated := slices.DeleteFunc(waits, func(waitsFor string) bool {
 		wait := ParseWait(waitsFor)
-		return wait.Reason != "" && revisionOf(policies[wait.key()]) == wait.revision
+		return wait.Reason != "" && revisionOf(matches[wait.key()].policy) == wait.revision
 	})
 	if len(outdated) > 0 {
 		woken, err = s.EndPolicyWaits(ctx, pool, outdated, wakeBatch)

@@ -22,7 +22,7 @@ func _(ctx context.Context, client *notifyq.Client, deviceToken, phone string, p
 		},
 	})
 	if err == nil {
-		err = client.Policies().Set(ctx, "login", notifyq.Policy{Essential: true, FallbackOnUndelivered: time.Minute}, op)
+		err = client.Policies().Update(ctx, "login", func(p *notifyq.Policy) { p.Essential, p.FallbackOnUndelivered = true, time.Minute }, op)
 	}
 	return err
 }

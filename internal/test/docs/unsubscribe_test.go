@@ -15,7 +15,7 @@ func _(ctx context.Context, client *notifyq.Client, mux *http.ServeMux, cfg *not
 	mux.Handle("/unsubscribe/", unsubscribe.Handler(client, unsubscribe.Options{}))
 	cfg.UnsubscribeURL = "https://example.com/unsubscribe"
 
-	err := client.Policies().Set(ctx, "newsletter", notifyq.Policy{Unsubscribe: true}, notifyq.Operation{})
+	err := client.Policies().Update(ctx, "newsletter", func(p *notifyq.Policy) { p.Unsubscribe = true }, notifyq.Operation{})
 	return err
 }
 

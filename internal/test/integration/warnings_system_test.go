@@ -148,6 +148,9 @@ func TestSystemOptOutsCoverCategoriesInAnyCase(t *testing.T) {
 	s.expectCalls(0, "EMAIL", "EMAIL")
 	require.Empty(t, s.job(exact).Warning)
 	require.Contains(t, s.job(other).Warning, "(did you mean news?)")
+	for _, d := range s.fake.Deliveries() {
+		require.NotEmpty(t, d.UnsubscribeURL, d.Category)
+	}
 	require.Len(t, s.problems(s.client, notifyq.ProblemCategoryMismatch), 1)
 }
 

@@ -1,6 +1,6 @@
 package api
 
-// Policy is a request to replace a category's policy.
+// Policy is a request to replace or change a category's policy.
 type Policy struct {
 	Essential   bool            `json:"essential,omitempty" doc:"Exempt the category from limits and quiet hours, including overrides. Allowed only in a default policy"`
 	Unsubscribe bool            `json:"unsubscribe,omitempty" doc:"Add unsubscribe links and headers. If the default policy sets it, it also applies to overrides"`
@@ -45,6 +45,14 @@ type StoredPolicy struct {
 	FallbackOnUndeliveredSeconds int `json:"fallbackOnUndeliveredSeconds" doc:"0 means that a primary's acceptance cancels its fallback"`
 	ExpireAfterSeconds           int `json:"expireAfterSeconds" doc:"0 means that the policy sets no expiry"`
 	InheritedExpireAfterSeconds  int `json:"inheritedExpireAfterSeconds,omitempty" doc:"The default's expiry, which applies because the override sets none. Lists omit it"`
+}
+
+// Policy returns the request that stores p.
+func (p *StoredPolicy) Policy() Policy {
+	return Policy{
+		Essential: p.Essential, Unsubscribe: p.Unsubscribe, Limits: p.Limits, QuietHours: p.QuietHours, TimeZone: string(p.TimeZone),
+		FallbackOnUndeliveredSeconds: p.FallbackOnUndeliveredSeconds, ExpireAfterSeconds: p.ExpireAfterSeconds,
+	}
 }
 
 // PolicyDryRun is the effect that a policy would have.

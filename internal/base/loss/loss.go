@@ -1,0 +1,164 @@
+// Package loss names the values that are lost when one version of a setting replaces another. It uses reflection, so a new
+// field is covered without a change here.
+package loss
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// Kind selects the differences that count as a loss. Each kind includes those before it.
+type Kind int
+
+// The kinds of loss.
+const (
+	Removed  Kind = iota // a value becomes zero, or leaves its list or map
+	Replaced             // a value becomes another one
+	Changed              // a zero value is set, or a list or map gains an entry
+)
+
+// Of returns what next loses of old, as entries such as "timeZone: UTC". T is a struct.
+func Of[T any](old, next T, kind Kind) []string {
+	return kind.compare("", reflect.ValueOf(old), reflect.ValueOf(next))
+}
+
+// maxBytes keeps a warning small enough for the console's cookie.
+const maxBytes = 2000
+
+// List joins entries for a message.
+func List(entries []string) string {
+	size := 0
+	for i, entry := range entries {
+		if size += len(entry) + len("; "); size > maxBytes && i > 0 {
+			return fmt.Sprintf("%s; and %d more", strings.Join(entries[:i], "; "), len(entries)-i)
+		}
+	}
+	return strings.Join(entries, "; ")
+}
+
+// Warning describes the entries that a replacement of subject removed, or returns "" if there are none.
+func Warning(subject string, entries []string) string {
+	if len(entries) == 0 {
+		return ""
+	}
+	return "This replaced " + subject + " and removed " + List(entries) + "."
+}
+
+// Replace stores next in *value, and returns the [Warning] for what that removes.
+func Replace[T any](subject string, value *T, next T) string {
+	removed := Of(*value, next, Removed)
+	*value = next
+	return Warning(subject, removed)
+}
+
+// Mixes yields every struct that has each field from either a or b.
+func Mixes[T any](a, b T) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		fields := reflect.TypeFor[T]().NumField()
+		for fromB := range 1 << fields {
+			mix := a
+			for i := range fields {
+				if fromB&(1<<i) != 0 {
+					reflect.ValueOf(&mix).Elem().Field(i).Set(reflect.ValueOf(b).Field(i))
+				}
+			}
+			if !yield(mix) {
+				return
+			}
+		}
+	}
+}
+
+func (k Kind) compare(path string, old, next reflect.Value) (lost []string) {
+	_, whole := reflect.TypeAssert[fmt.Stringer](old)
+	switch {
+	case reflect.DeepEqual(old.Interface(), next.Interface()):
+	case old.Kind() == reflect.Slice:
+		return k.compareLists(path, old, next)
+	case old.Kind() == reflect.Map:
+		for _, key := range sortedKeys(old, next) {
+			lost = append(lost, k.compare(path+"."+key.String(), entryOf(old, key), entryOf(next, key))...)
+		}
+	case old.Kind() == reflect.Struct && !whole:
+		for i := range old.NumField() {
+			lost = append(lost, k.compare(strings.TrimPrefix(path+"."+nameOf(old, i), "."), old.Field(i), next.Field(i))...)
+		}
+	case k == Changed || !old.IsZero() && (k == Replaced || next.IsZero()):
+		return []string{path + ": " + format(old)}
+	}
+	return lost
+}
+
+// compareLists ignores the order. An entry that has no equal is compared with a new one for the same channel.
+func (k Kind) compareLists(path string, old, next reflect.Value) (lost []string) {
+	var gone, added []reflect.Value
+	for _, v := range next.Seq2() {
+		added = append(added, v)
+	}
+	for _, v := range old.Seq2() {
+		if i := slices.IndexFunc(added, func(a reflect.Value) bool { return format(a) == format(v) }); i >= 0 {
+			added = slices.Delete(added, i, i+1)
+		} else {
+			gone = append(gone, v)
+		}
+	}
+	for _, v := range gone {
+		channel, ok := channelOf(v)
+		i := slices.IndexFunc(added, func(a reflect.Value) bool { other, _ := channelOf(a); return ok && other == channel })
+		if i < 0 {
+			lost = append(lost, path+": "+format(v))
+			continue
+		}
+		lost = append(lost, k.compare(strings.TrimSuffix(path+"."+channel, "."), v, added[i])...)
+		added = slices.Delete(added, i, i+1)
+	}
+	if k == Changed {
+		for _, v := range added {
+			lost = append(lost, path+": without "+format(v))
+		}
+	}
+	return lost
+}
+
+func channelOf(v reflect.Value) (channel string, ok bool) {
+	if v.Kind() != reflect.Struct {
+		return "", false
+	}
+	field := v.FieldByName("Channel")
+	return field.String(), field.IsValid()
+}
+
+func sortedKeys(a, b reflect.Value) []reflect.Value {
+	keys := append(a.MapKeys(), b.MapKeys()...)
+	slices.SortFunc(keys, func(a, b reflect.Value) int { return cmp.Compare(a.String(), b.String()) })
+	return slices.CompactFunc(keys, reflect.Value.Equal)
+}
+
+func entryOf(m, key reflect.Value) reflect.Value {
+	if v := m.MapIndex(key); v.IsValid() {
+		return v
+	}
+	return reflect.Zero(m.Type().Elem())
+}
+
+func nameOf(v reflect.Value, field int) string {
+	name := v.Type().Field(field).Name
+	return strings.ToLower(name[:1]) + name[1:]
+}
+
+func format(v reflect.Value) string {
+	if _, whole := reflect.TypeAssert[fmt.Stringer](v); whole || v.Kind() != reflect.Struct {
+		return cmp.Or(fmt.Sprint(v), `""`)
+	}
+	var fields []string
+	for i := range v.NumField() {
+		if !v.Field(i).IsZero() {
+			fields = append(fields, nameOf(v, i)+": "+format(v.Field(i)))
+		}
+	}
+	return "{" + strings.Join(fields, ", ") + "}"
+}
