@@ -346,7 +346,7 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 }
 
 // finalDelivery fills in placeholders, which may come from shared content or the Prepare hook. A sensitive or essential job
-// without a link loses them. A job without a category keeps them, because its gateway may fill them in.
+// without a link loses them. Other jobs that were not held keep them, because a gateway may fill them in.
 func finalDelivery(j *engine.Job) Delivery {
 	d := deliveryOf(j)
 	if d.UnsubscribeURL != "" || j.Sensitive || j.Essential() {

@@ -48,9 +48,11 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *gate.Job) (string, error)
 // Categories, which attaches the link.
 type LinkCheck struct{ Categories *Check }
 
-// Applies implements gate.Check. A login code must not wait for a footer. A job without a category would wait forever.
-func (LinkCheck) Applies(job *store.Claimed) bool {
-	return !job.Sensitive && job.Category != "" && optout.MayHavePlaceholder(job.Payload)
+// Applies implements gate.Check. A login code must not wait for a footer, and a job without a category would wait forever.
+// If the application uses no links, the placeholder is its gateway's, or text that a user wrote.
+func (c LinkCheck) Applies(job *store.Claimed) bool {
+	urgent := job.Sensitive || job.Priority == store.HighPriority
+	return !urgent && job.Category != "" && c.Categories.UnsubscribeURL != "" && optout.MayHavePlaceholder(job.Payload)
 }
 
 // Decide implements gate.Check. It judges only the final payload, because the Prepare hook may replace the placeholder.

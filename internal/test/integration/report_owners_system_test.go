@@ -343,6 +343,7 @@ func TestSystemPlaceholderWaitsForALink(t *testing.T) {
 func TestSystemPlaceholderWaitIsExplained(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
+	s.cfg.UnsubscribeURL = "https://shop.example/unsubscribe"
 	id := s.request(withPlaceholder)
 	s.expectCalls(0)
 	explained, err := s.client.Explain(t.Context(), id)
