@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -144,7 +145,8 @@ func isLink(link string) bool {
 // checks returns the stored rules of the pre-send gate, in the order in which they apply.
 func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 	pool, suppressions := cfg.Pool, suppression.Check{
-		Store: w.store, Pool: cfg.AdmitPool, Logger: w.log, Canonical: address.Canonical, International: w.international,
+		Store: w.store, Pool: cfg.AdmitPool, Canonical: address.Canonical, International: w.international,
+		Logger: w.log, WarnedAt: new(atomic.Pointer[time.Time]),
 	}
 	categories := &category.Check{
 		Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced,

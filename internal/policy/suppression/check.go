@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -22,6 +23,7 @@ type Check struct {
 	Store     *store.Store
 	Pool      *pgxpool.Pool
 	Logger    *slog.Logger
+	WarnedAt  *atomic.Pointer[time.Time] // of the last suppression.not_applied
 	Canonical func(channel, address string) string
 	// International returns the canonical international form of a national phone number, or "".
 	International func(channel, address string) string
@@ -56,14 +58,19 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error 
 }
 
 // warnOfTenantless logs an entry that was probably meant for all tenants. An entry that a job or a user caused has the right
-// tenant. The job gets no warning, because its tenant must not learn of the entry.
+// tenant. The job gets no warning, because its tenant must not learn of the entry. It logs at most once a minute, because a
+// campaign can pass thousands of entries.
 func (c Check) warnOfTenantless(j *gate.Job, l *list, addresses []string) {
+	last := c.WarnedAt.Load()
+	if last != nil && time.Since(*last) < time.Minute {
+		return
+	}
 	for _, address := range addresses {
 		for _, e := range l.entries[address] {
 			if e.Tenant != "" || e.AllTenants || e.JobID != uuid.Nil || e.Provider == store.FromPreference {
 				continue
 			}
-			if e.AllTenants = true; Blocks(&e, j.Claimed, false) {
+			if e.AllTenants = true; Blocks(&e, j.Claimed, false) && c.WarnedAt.CompareAndSwap(last, new(time.Now())) {
 				c.Logger.Warn("suppression.not_applied", "jobId", j.ID, "tenant", j.Tenant, "suppressionId", e.ID)
 				return
 			}
