@@ -147,8 +147,10 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 			"for example as cc, remain until retention deletes them. The guide to personal data has a query that finds them.")
 	}
 	text := strings.Join(sentences, " ")
-	if text != "" {
+	if len(jobs) > 0 {
 		c.reportWarnings(ctx, "erase", text)
+	} else if !complete { // as with every erasure in a large queue
+		c.warnSparingly(ctx, "erase", &c.lastLogged.unsearched, text)
 	}
 	return text
 }

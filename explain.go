@@ -274,7 +274,7 @@ func (c *Client) reportWarnings(ctx context.Context, action string, found ...str
 }
 
 // lastLogged has the time at which each frequent warning was last logged.
-type lastLogged struct{ withdrawn, refused, future atomic.Pointer[time.Time] }
+type lastLogged struct{ withdrawn, refused, future, unsearched atomic.Pointer[time.Time] }
 
 // warnSparingly always passes text to a collector, but logs it at most once a minute.
 func (c *Client) warnSparingly(ctx context.Context, action string, loggedAt *atomic.Pointer[time.Time], text string) {

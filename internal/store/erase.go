@@ -2,11 +2,14 @@ package store
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -352,9 +355,24 @@ type CopySearch struct {
 func (c *CopySearch) pattern() string {
 	quoted := make([]string, len(c.Addresses))
 	for i, address := range c.Addresses {
-		quoted[i] = regexp.QuoteMeta(address)
+		for _, r := range address {
+			quoted[i] += inJSON(r)
+		}
 	}
 	return `(?:^|[^a-z0-9._%+-]|\\[nrt]|\\u[0-9a-f]{4})(?:` + strings.Join(quoted, "|") + `)(?:$|[^a-z0-9.-]|[.-][^a-z0-9])`
+}
+
+// inJSON matches a character or its escape. Payloads are stored as they were written, and some encoders escape "+" or "é".
+func inJSON(r rune) string {
+	plain := regexp.QuoteMeta(string(r))
+	if r < utf8.RuneSelf && !strings.ContainsRune("+&'=", r) {
+		return plain
+	}
+	var escape string
+	for _, unit := range utf16.AppendRune(nil, r) {
+		escape += fmt.Sprintf(`\\u%04x`, unit)
+	}
+	return "(?:" + plain + "|" + escape + ")"
 }
 
 // FindCopies returns the matching jobs, newest first, and whether it has read all jobs. After an error, it returns those so far.
