@@ -376,7 +376,7 @@ func TestMisspelledNamesGetAWarning(t *testing.T) {
 		`Extra\[SMS\] is ignored.*channel.$`:              extra(sms),
 		`"PUSH.iOS" in Extra.*Did you mean "PUSH.ios"`:    extra("PUSH.iOS"),
 		`ends in /me`: func(ctx context.Context) error {
-			return misplaced.SetCategory(ctx, "other", users.Category{Via: []users.Via{{Channel: email}}})
+			return misplaced.SetCategory(ctx, "another", users.Category{Via: []users.Via{{Channel: email}}})
 		},
 	} {
 		for range 2 {

@@ -45,7 +45,8 @@ func TestPutWarnsIfOmittedAddressesAreRemoved(t *testing.T) {
 		return warnings()
 	}
 	ann, onlyName := person("ann", "ann@example.com"), users.User{ID: "ann", Name: "Ann"}
-	for _, u := range []users.User{onlyName, ann, {ID: "ann", Addresses: map[notifyq.Channel]string{}}, onlyName, ann} {
+	ann.Name = onlyName.Name
+	for _, u := range []users.User{onlyName, ann, {ID: "ann", Name: "Ann", Addresses: map[notifyq.Channel]string{}}, onlyName, ann} {
 		require.Empty(t, put(u))
 	}
 	require.Contains(t, put(onlyName), "their addresses were removed")
