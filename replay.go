@@ -447,9 +447,15 @@ func (r *replay) preferences(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	subject := func(e *journal.Event) [3]string {
+		if e.WholeCategory {
+			return [3]string{e.ProfileHash, e.Category}
+		}
+		return [3]string{e.ProfileHash, e.Category, e.Channel}
+	}
 	latest, erased := map[[3]string]*journal.Event{}, map[string]bool{}
 	for _, e := range events {
-		latest[[3]string{e.ProfileHash, e.Category, e.Channel}] = e
+		latest[subject(e)] = e
 	}
 	for _, e := range r.ofType(journal.RecipientErased) {
 		erased[e.ProfileHash] = true
@@ -457,7 +463,7 @@ func (r *replay) preferences(ctx context.Context) error {
 	return r.each(ctx, &r.Preferences, events, func(ctx context.Context, e *journal.Event) (bool, error) {
 		same := names.user(e.Tenant, e.ProfileHash)
 		switch id := cmp.Or(same, names.user(e.Tenant, e.UserHash)); { // the application may have stored a lost user again
-		case latest[[3]string{e.ProfileHash, e.Category, e.Channel}] != e, same == "" && erased[e.ProfileHash]:
+		case latest[subject(e)] != e, same == "" && erased[e.ProfileHash]:
 			return false, nil
 		case id == "":
 			return false, ErrNotFound

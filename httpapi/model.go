@@ -67,7 +67,9 @@ func (d modelDecoder) value(field string, value []byte, tag reflect.StructTag, i
 		target.Time = d.time(field, value)
 		return
 	case *notifyq.Channel:
-		if name := d.text(field, value); name != "" {
+		if name := d.text(field, value); name == tag.Get("wildcard") { // without that tag, this is the empty name
+			*target = notifyq.Channel(name)
+		} else if name != "" {
 			*target = d.channel(field, name)
 		}
 		return

@@ -182,7 +182,7 @@ func (c *Client) origin(p *Preference, chosen choices, contacts []suppressible) 
 func (ch choice) shown() Choice {
 	return Choice{
 		Category: cmp.Or(ch.category, AllCategories), Channel: ch.channel, Enabled: ch.enabled, Source: cmp.Or(ch.source, "unknown"),
-		ChangedAt: ch.sourceAt.UTC(), WholeChannel: ch.category == "",
+		ChangedAt: ch.sourceAt.UTC(), WholeChannel: ch.category == "", WholeCategory: ch.channel == AllChannels,
 	}
 }
 

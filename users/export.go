@@ -88,7 +88,9 @@ func (e *export) writeUser(ctx context.Context) error {
 	err := c.read(ctx, "export user", func(q store.Querier) error {
 		chosen, err := c.loadChoices(ctx, q, ref)
 		for _, ch := range chosen[ref] {
-			stored = append(stored, ch.shown())
+			if !ch.reset {
+				stored = append(stored, ch.shown())
+			}
 		}
 		return cmp.Or(err, c.readConsent(ctx, q, &e.Profile))
 	})

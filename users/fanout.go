@@ -10,9 +10,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -194,8 +192,7 @@ select statement_timestamp(), c.definition::text, exists (` + essentialNamesSQL 
 	audienceSQL = `
 select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, ''), coalesce(u.locale, ''), coalesce(u.time_zone, ''),
        u.secret, n.fingerprint, n.sensitive_hash, ` + contactsSQL + `,
-       array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, round(extract(epoch from p.changed_at) * 1000000))
-               from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref),
+       ` + chosenSQL + `,
        exists (select from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref and k.removed_at is not null and not k.device offset 0)
   from (select exists (select from @tenant_purges p where $1::text <> '' and p.tenant = $1 and p.finished_at is null) as purging,
                exists (select from @user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
@@ -266,18 +263,6 @@ func (f *fanOut) load(ctx context.Context) error {
 		f.fresh = nil
 	}
 	return nil
-}
-
-func parseChoices(lines []string) choices {
-	all := make(choices, len(lines))
-	for i, line := range lines {
-		fields := strings.Split(line, "\t")
-		all[i] = choice{subject: subject{fields[0], notifyq.Channel(fields[1])}, enabled: fields[2] == "true"}
-		if micros, err := strconv.ParseFloat(fields[3], 64); err == nil && !math.IsInf(micros, 0) {
-			all[i].at = time.UnixMicro(int64(micros))
-		}
-	}
-	return all
 }
 
 // loadChoices completes the choices of users who may have unsubscribed at a past address.

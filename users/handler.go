@@ -464,6 +464,7 @@ func decodeChanges(body []byte) ([]Preference, error) {
 			{name: "fallbackFor"},
 			{name: "blocked"},
 			{name: "channelOff", into: &changes[i].ChannelOff, rule: "must be true or false"},
+			{name: "categoryOff", into: &changes[i].CategoryOff, rule: "must be true or false"},
 		})
 		if err != nil || enabled == nil {
 			return nil, cmp.Or(err, invalid(prefix+"enabled", "is required"))

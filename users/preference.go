@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +26,10 @@ const maxPreferences = maxCategories * maxVia * 2
 // AllCategories is the Category of a [Preference] that turns a whole channel off, also for future categories, or on again.
 // Essential categories are not affected. Turning the channel on restores each category's own choice or default.
 const AllCategories = "*"
+
+// AllChannels is the Channel of a [Preference] that turns a whole category off, also on channels that it gains later.
+// Turning the category on turns on its channels, except those that have Via.OptIn or are off for [AllCategories].
+const AllChannels notifyq.Channel = "*"
 
 // Preference is whether a user wants one category on one channel. An essential category is always on. Otherwise, the user's
 // latest choice applies, or else the category's default.
@@ -47,6 +52,9 @@ type Preference struct {
 	// ChannelOff means that the user has turned off [AllCategories] on Channel. A later opt-in to the category overrides that.
 	// An entry that is sent back with ChannelOff and without Enabled changes nothing.
 	ChannelOff bool `json:"channelOff,omitempty"`
+	// CategoryOff means that the user has turned off [AllChannels] of Category. A later opt-in overrides that only for its channel,
+	// until every channel is on. An entry that is sent back with CategoryOff and without Enabled changes nothing.
+	CategoryOff bool `json:"categoryOff,omitempty"`
 }
 
 // Values of user_preferences.source. Store.KeepOptOuts writes fromAddress, and Put writes "import".
@@ -73,10 +81,11 @@ func (p *Preference) is(s subject) bool {
 
 // choice is a stored preference, or an unsubscribe entry of a past address.
 type choice struct {
-	subject // an empty category covers all
+	subject // an empty category covers all, and so does AllChannels
 	enabled bool
 	at      time.Time
 	fixed   bool // it is an entry that turning the channel on does not remove
+	reset   bool // an operator has removed the choice, which also exempts the channel from its category's opt-out
 
 	source   string    // empty if an earlier release stored it
 	sourceAt time.Time // differs from at for an import
@@ -92,12 +101,41 @@ func (all choices) enabled(name string, channel notifyq.Channel, byDefault bool)
 
 func (all choices) latest(name string, channel notifyq.Channel, byDefault choice) choice {
 	latest := byDefault
+	whole, off := all.categoryOff(name)
 	for _, ch := range all {
-		if covers(ch.channel, channel) && (ch.category == "" || strings.EqualFold(ch.category, name)) && !ch.at.Before(latest.at) {
+		switch {
+		case !covers(ch.channel, channel) || ch.category != "" && !strings.EqualFold(ch.category, name):
+		case ch.reset:
+			off = off && !ch.at.After(whole.at)
+		case !ch.at.Before(latest.at):
 			latest = ch
 		}
 	}
+	if off && !whole.at.Before(latest.at) {
+		return whole
+	}
 	return latest
+}
+
+// categoryOff returns the opt-out of a whole category, if there is one.
+func (all choices) categoryOff(name string) (choice, bool) {
+	for _, ch := range all {
+		if ch.channel == AllChannels && strings.EqualFold(ch.category, name) {
+			return ch, true
+		}
+	}
+	return choice{}, false
+}
+
+// withCategoryOff adds the opt-out of a whole category. Several rows can record one, and the newest counts.
+func (all choices) withCategoryOff(name, source string, at time.Time) choices {
+	whole := choice{subject: subject{name, AllChannels}, at: at, source: source, sourceAt: at}
+	if i := slices.IndexFunc(all, func(ch choice) bool { return ch.subject == whole.subject }); i < 0 {
+		return append(all, whole)
+	} else if at.After(all[i].at) {
+		all[i] = whole
+	}
+	return all
 }
 
 func (all choices) channelOff(channel notifyq.Channel) bool {
@@ -118,6 +156,33 @@ func (all choices) allow(name string, via *Via, channel notifyq.Channel) bool {
 	return all.enabled(name, via.Channel, !via.OptIn) && all.enabled(name, channel, true)
 }
 
+const isResetSQL = store.IsResetSQL
+
+// chosenSQL lists the preferences of the user u, for parseChoices.
+const chosenSQL = `array(select concat_ws(chr(9), p.category, p.channel, p.enabled::text, ` + isResetSQL + `::text,
+                              round(extract(epoch from p.changed_at) * 1000000), round(extract(epoch from p.category_off_at) * 1000000))
+               from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref)`
+
+func parseChoices(lines []string) choices {
+	parseTime := func(text string) time.Time {
+		if micros, err := strconv.ParseFloat(text, 64); err == nil && !math.IsInf(micros, 0) {
+			return time.UnixMicro(int64(micros))
+		}
+		return time.Time{}
+	}
+	all := make(choices, 0, len(lines))
+	for _, line := range lines {
+		fields := strings.Split(line, "\t")
+		all = append(all, choice{
+			subject: subject{fields[0], notifyq.Channel(fields[1])}, enabled: fields[2] == "true", reset: fields[3] == "true", at: parseTime(fields[4]),
+		})
+		if len(fields) > 5 { // concat_ws omits a null
+			all = all.withCategoryOff(fields[0], "", parseTime(fields[5]))
+		}
+	}
+	return all
+}
+
 // A past address that another user now has speaks for this user only until it was removed. Store.KeepOptOuts has copied
 // the user's later entries, so a send need not read every owner of the address.
 const choicesSQL = `
@@ -125,13 +190,14 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
  cross join lateral (select m.tenant from @users m where m.ref = u.ref offset 0) m
  cross join lateral (
     select m.tenant, '', p.category, p.channel, p.enabled, p.changed_at,
-           case when p.source_at >= p.changed_at then p.source else '' end, greatest(p.source_at, p.changed_at)
+           case when p.source_at >= p.changed_at then p.source else '' end, greatest(p.source_at, p.changed_at),
+           ` + isResetSQL + `, p.category_off_at, coalesce(p.category_off_source, '')
       from @user_preferences p where p.tenant = m.tenant and p.ref = u.ref
     union all
     select m.tenant, k.canonical, '', k.channel, false,
            (select k.removed_at from @user_contacts o
              where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null limit 1),
-           '', null
+           '', null, false, null, ''
       from @user_contacts k where k.tenant = m.tenant and k.ref = u.ref and k.removed_at is not null and not k.device
     offset 0) x`
 
@@ -144,16 +210,22 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 		tenant, address string
 	}
 	var r row
-	var at, sourceAt pgtype.Timestamptz
+	var at, sourceAt, offAt pgtype.Timestamptz
+	var offSource string
 	var past []row
 	var addresses []string
 	all := map[uuid.UUID]choices{}
-	targets := []any{&r.ref, &r.tenant, &r.address, &r.category, (*string)(&r.channel), &r.enabled, &at, &r.source, &sourceAt}
+	targets := []any{
+		&r.ref, &r.tenant, &r.address, &r.category, (*string)(&r.channel), &r.enabled, &at, &r.source, &sourceAt, &r.reset, &offAt, &offSource,
+	}
 	err := c.query(ctx, q, choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
 		if r.at, r.sourceAt = at.Time, sourceAt.Time; r.address == "" {
 			all[r.ref] = append(all[r.ref], r.choice)
 		} else {
 			past, addresses = append(past, r), append(addresses, r.address)
+		}
+		if offAt.Valid {
+			all[r.ref] = all[r.ref].withCategoryOff(r.category, offSource, offAt.Time)
 		}
 		return nil
 	})
@@ -164,7 +236,9 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 	for _, r := range past {
 		for _, e := range entries[r.address] {
 			if at, ok := e.IsOptOutOf(r.ref, r.tenant, string(r.channel), r.at); ok {
-				all[r.ref] = append(all[r.ref], choice{subject{e.Category, r.channel}, false, at, e.Source != store.FromPreference, fromAddress, at})
+				all[r.ref] = append(all[r.ref], choice{
+					subject: subject{e.Category, r.channel}, at: at, fixed: e.Source != store.FromPreference, source: fromAddress, sourceAt: at,
+				})
 			}
 		}
 	}
@@ -295,6 +369,12 @@ func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.
 	if err != nil {
 		return nil, nil, err
 	}
+	return c.applyChoices(ctx, q, ref, list)
+}
+
+// applyChoices returns a user's preferences, given the result of defaultPreferences.
+func (c *Client) applyChoices(ctx context.Context, q store.Querier, ref uuid.UUID, defaults []Preference) ([]Preference, []suppressible, error) {
+	list := slices.Clone(defaults)
 	chosen, err := c.loadChoices(ctx, q, ref)
 	if err != nil {
 		return nil, nil, err
@@ -304,6 +384,8 @@ func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.
 		p := &list[i]
 		p.Enabled = p.Essential || chosen[ref].enabled(p.Category, p.Channel, p.Enabled)
 		p.ChannelOff = !p.Essential && chosen[ref].channelOff(p.Channel)
+		_, off := chosen[ref].categoryOff(p.Category)
+		p.CategoryOff = !p.Essential && off
 		c.applySuppressions(p, contacts)
 	}
 	return list, contacts, err
@@ -333,8 +415,8 @@ func (c *Client) preferences(ctx context.Context, id string, linked subject) (li
 }
 
 // SetPreferences stores 1 to 3,200 choices, all or none, and returns all of the user's preferences. Each must name a declared
-// category, in any case, and one of its channels, or [AllCategories] and any category's channel. Turning a whole channel off wins
-// over opt-ins in the same call. A choice applies to waiting jobs within two seconds.
+// category, in any case, and one of its channels or [AllChannels]. It may also name [AllCategories] and any category's channel.
+// Turning off a whole channel or category wins over opt-ins in the same call. A choice applies to waiting jobs within two seconds.
 //
 // An opt-out is also an entry of the suppression list, so it stops jobs that name only the user's address. Opting in
 // removes the address's unsubscribe entry for that category. Any other suppression stays, and is returned in
@@ -357,27 +439,23 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 		if err != nil {
 			return err
 		}
-		before, contacts, err := c.listPreferences(ctx, q, ref, linked)
+		if source != fromAPI { // two tabs that each turn off one of the last two channels must see each other
+			if err := c.lock(ctx, q, "preferences "+ref.String()); err != nil {
+				return err
+			}
+		}
+		defaults, err := c.defaultPreferences(ctx, q, linked)
 		if err != nil {
 			return err
 		}
-		wanted, err := checkChanges("", before, changes)
-		if list = before; err != nil || wanted == nil {
+		before, after, err := c.changePreferences(ctx, q, id, ref, source, defaults, changes)
+		if list = after; err != nil || source == fromAPI {
 			return err
 		}
-		if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
-			return err
+		emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
+		if err == nil && len(emptied) > 0 {
+			_, list, err = c.changePreferences(ctx, q, id, ref, source, defaults, emptied)
 		}
-		if err := c.writePreferenceEvents(ctx, q, id, ref, wanted); err != nil {
-			return err
-		}
-		if err := c.storePreferences(ctx, q, ref, source, wanted); err != nil {
-			return err
-		}
-		if err := c.updateSuppressions(ctx, q, before, wanted, contacts); err != nil {
-			return err
-		}
-		list, _, err = c.listPreferences(ctx, q, ref, linked)
 		return err
 	})
 	if err != nil {
@@ -386,22 +464,76 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 	return list, nil
 }
 
-// checkChanges returns changes in their declared spelling, with an empty Category for a whole channel. They are sorted, so that
-// concurrent calls lock rows in the same order. prefix starts the names in errors.
-func checkChanges(prefix string, list, changes []Preference) (wanted []Preference, err error) {
+// changePreferences stores the changes of a locked user.
+func (c *Client) changePreferences(
+	ctx context.Context, q store.Querier, id string, ref uuid.UUID, source string, defaults, changes []Preference,
+) (before, after []Preference, err error) {
+	before, contacts, err := c.applyChoices(ctx, q, ref, defaults)
+	if err != nil {
+		return nil, nil, err
+	}
+	wanted, err := checkChanges("", defaults, before, changes)
+	if err != nil || len(wanted) == 0 {
+		return before, before, err
+	}
+	if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
+		return nil, nil, err
+	}
+	if err := c.writePreferenceEvents(ctx, q, id, ref, before, wanted); err != nil {
+		return nil, nil, err
+	}
+	if err := c.storePreferences(ctx, q, ref, source, wanted); err != nil {
+		return nil, nil, err
+	}
+	if err := c.updateSuppressions(ctx, q, before, wanted, contacts); err != nil {
+		return nil, nil, err
+	}
+	after, _, err = c.applyChoices(ctx, q, ref, defaults)
+	return before, after, err
+}
+
+// emptiedCategories returns an opt-out for each category whose last channel changes has turned off. A fallback does not count,
+// because it stops with its primary. A link can name an undeclared category, whose other channels are unknown.
+func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before, after, changes []Preference) (emptied []Preference, err error) {
+	for _, change := range changes {
+		p := findPreference(before, change.subject())
+		if change.Enabled || p == nil || !p.Enabled {
+			continue
+		}
+		whole := Preference{Category: p.Category, Channel: AllChannels}
+		remains := slices.ContainsFunc(after, func(o Preference) bool { return o.Category == p.Category && o.Enabled && o.FallbackFor == "" })
+		if !remains && !slices.Contains(emptied, whole) {
+			emptied = append(emptied, whole)
+		}
+	}
+	if emptied == nil {
+		return nil, nil
+	}
+	declared, err := c.categories(ctx, q)
+	return slices.DeleteFunc(emptied, func(p Preference) bool { return declared[p.Category].Via == nil }), err
+}
+
+// checkChanges returns changes in their declared spelling, with an empty Category for a whole channel. A whole category becomes
+// its channels; see expandCategories. They are sorted, so that concurrent calls lock rows in the same order. list has the user's
+// state of each entry of defaults. prefix starts the names in errors.
+func checkChanges(prefix string, defaults, list, changes []Preference) (wanted []Preference, err error) {
 	given := map[subject]bool{}
 	for i, change := range changes {
 		field := fmt.Sprintf("%sPreferences[%d].", prefix, i)
 		p := findPreference(list, change.subject())
-		if change.Category == AllCategories {
+		first := slices.IndexFunc(list, func(p Preference) bool { return strings.EqualFold(p.Category, change.Category) })
+		switch {
+		case change.Category == AllCategories:
 			if !slices.ContainsFunc(list, func(p Preference) bool { return covers(change.Channel, p.Channel) }) {
 				return nil, invalid(field+"Channel", "must be a channel of a declared category")
 			}
 			p = &Preference{Channel: change.Channel}
+		case first < 0:
+			return nil, invalid(field+"Category", "must be a declared category")
+		case change.Channel == AllChannels:
+			p = &Preference{Category: list[first].Category, Channel: AllChannels, Essential: list[first].Essential}
 		}
 		switch {
-		case p == nil && !slices.ContainsFunc(list, func(p Preference) bool { return strings.EqualFold(p.Category, change.Category) }):
-			return nil, invalid(field+"Category", "must be a declared category")
 		case p == nil || p.Channel != change.Channel:
 			return nil, invalid(field+"Channel", "must be a channel of the category")
 		case p.Essential && !change.Enabled:
@@ -410,30 +542,86 @@ func checkChanges(prefix string, list, changes []Preference) (wanted []Preferenc
 			return nil, invalid(field+"Channel", "must not be repeated for one category")
 		}
 		given[p.subject()] = true
-		echo := change.ChannelOff && !change.Enabled && p.ChannelOff && !p.Enabled
+		echo := !change.Enabled && !p.Enabled && (change.ChannelOff && p.ChannelOff || change.CategoryOff && p.CategoryOff)
 		if !p.Essential && !echo { // a client that sends back the list has not chosen these
 			wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
 		}
 	}
+	wanted = expandCategories(defaults, list, wanted)
 	off := slices.DeleteFunc(slices.Clone(wanted), func(p Preference) bool { return p.Category != "" || p.Enabled })
 	wanted = slices.DeleteFunc(wanted, func(p Preference) bool {
 		return p.Enabled && slices.ContainsFunc(off, func(o Preference) bool { return covers(o.Channel, p.Channel) || covers(p.Channel, o.Channel) })
 	})
+	wanted = append(wanted, restoredCategories(list, wanted)...)
 	slices.SortFunc(wanted, func(a, b Preference) int {
 		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
 	})
 	return wanted, nil
 }
 
+// expandCategories replaces the opt-out of a whole category with one for each channel, which has CategoryOff. An opt-in to a whole
+// category stays, and adds the channels that it turns on.
+func expandCategories(defaults, list, wanted []Preference) []Preference {
+	for _, whole := range slices.Clone(wanted) {
+		if whole.Channel != AllChannels {
+			continue
+		}
+		if !whole.Enabled {
+			wanted = slices.DeleteFunc(wanted, func(p Preference) bool { return p.Category == whole.Category })
+		}
+		for i, p := range list {
+			if p.Category != whole.Category {
+				continue
+			}
+			channelOn := !p.ChannelOff || slices.ContainsFunc(wanted, func(o Preference) bool {
+				return o.Category == "" && o.Enabled && covers(o.Channel, p.Channel)
+			})
+			if !whole.Enabled || defaults[i].Enabled && !p.Enabled && channelOn && findPreference(wanted, p.subject()) == nil {
+				wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: whole.Enabled, CategoryOff: !whole.Enabled})
+			}
+		}
+	}
+	return wanted
+}
+
+// restoredCategories returns an opt-in for each category that is off, and whose channels are all on after wanted.
+func restoredCategories(list, wanted []Preference) (restored []Preference) {
+	for _, p := range wanted {
+		whole := Preference{Category: p.Category, Channel: AllChannels, Enabled: true}
+		if listed := findPreference(list, p.subject()); !p.Enabled || listed == nil || !listed.CategoryOff {
+			continue
+		}
+		staysOff := slices.ContainsFunc(list, func(o Preference) bool {
+			return o.Category == p.Category && !cmp.Or(findPreference(wanted, o.subject()), &o).Enabled
+		})
+		if !staysOff && !slices.Contains(wanted, whole) && !slices.Contains(restored, whole) {
+			restored = append(restored, whole)
+		}
+	}
+	return restored
+}
+
 const (
 	storePreferencesSQL = `
-insert into @user_preferences (tenant, ref, category, channel, enabled, changed_at, source, source_at)
-select $1::text, $2::uuid, x.category, x.channel, x.enabled::boolean, x.now, $3::text, x.now
-  from (select unnest($4::text[]) as category, unnest($5::text[]) as channel, unnest($6::text[]) as enabled,
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
+select $1::text, $2::uuid, x.category, x.channel, x.enabled::boolean, x.now, $3::text, x.now,
+       case when x.whole::boolean then x.now end, case when x.whole::boolean then $3::text end
+  from (select unnest($4::text[]) as category, unnest($5::text[]) as channel, unnest($6::text[]) as enabled, unnest($7::text[]) as whole,
                statement_timestamp() as now offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
+   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
+       ` + keepCategoryOffSQL + `
 returning 1`
+
+	keepCategoryOffSQL = `category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
+       category_off_source = coalesce(excluded.category_off_source, p.category_off_source)`
+
+	// A replay leaves an opt-out that is newer than $4.
+	turnCategoryOnSQL = `
+update @user_preferences p set category_off_at = null, category_off_source = null
+ where p.tenant = $1 and p.ref = $2::uuid and p.category = $3
+   and (p.category_off_at < $4::text::timestamptz) is true
+returning true`
 
 	// A stored "on" would be the latest choice for every category, and so would reverse their opt-outs.
 	turnChannelOnSQL = `
@@ -445,17 +633,27 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 		return err
 	}
 	var rows columns
+	var turnedOn []string
 	for _, p := range wanted {
-		if p.Category != "" || !p.Enabled {
-			rows.add(strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled))
+		if p.Channel == AllChannels {
+			turnedOn = append(turnedOn, strings.ToLower(p.Category))
+		} else if p.Category != "" || !p.Enabled {
+			rows.add(strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
 		} else if err := c.exec(ctx, q, turnChannelOnSQL, c.tenant, ref, string(p.Channel)); err != nil {
 			return err
 		}
 	}
-	if rows == nil {
-		return nil
+	if rows != nil {
+		if err := c.exec(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref, source)...); err != nil {
+			return err
+		}
 	}
-	return c.exec(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref, source)...)
+	for _, name := range turnedOn {
+		if err := c.exec(ctx, q, turnCategoryOnSQL, c.tenant, ref, name, "infinity"); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // lifts reports whether the choice p removes an entry of the contact k.
@@ -503,6 +701,9 @@ func wasEnabled(before []Preference, p *Preference) bool {
 func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before, wanted []Preference, contacts []suppressible) error {
 	events := map[bool][]store.Suppression{} // by Enabled
 	for _, p := range wanted {
+		if p.Channel == AllChannels { // its channels have their own entries
+			continue
+		}
 		changed := wasEnabled(before, &p) != p.Enabled
 		for _, k := range contacts {
 			if !covers(p.Channel, k.channel) {

@@ -4,11 +4,13 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/fstest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -307,4 +309,55 @@ func TestThePageTurnsAChannelOff(t *testing.T) {
 	require.Contains(t, listed, `"channelOff":true`)
 	require.JSONEq(t, listed, s.call(token, "PATCH /me/preferences", listed).Body.String())
 	require.Contains(t, s.post(s.link(), "action=save&on=*+EMAIL"), `value="news EMAIL" checked`)
+}
+
+func TestTurningOffTheLastChannelTurnsOffTheCategory(t *testing.T) {
+	t.Parallel()
+	bell := func(s *site, channel string) {
+		w := s.call(s.token("ann"), "PATCH /me/preferences", `{"preferences": [{"category": "NEWS", "channel": "`+channel+`", "enabled": false}]}`)
+		assert.Equal(s.t, http.StatusOK, w.Code, w.Body.String())
+	}
+	one, two := []Via{{Channel: email}}, []Via{{Channel: email}, {Channel: sms}}
+	for name, c := range map[string]struct {
+		via    []Via
+		change func(s *site)
+		off    bool
+	}{
+		"page":          {two, func(s *site) { s.post(s.link(), "action=save&was=news+EMAIL&was=news+SMS") }, true},
+		"bell":          {two, func(s *site) { bell(s, "EMAIL"); bell(s, "SMS") }, true},
+		"bell, at once": {two, func(s *site) { bell(s, "*") }, true},
+		"one click":     {one, func(s *site) { s.post(s.link(), oneClick) }, true},
+		"fallback":      {[]Via{{Channel: email, Fallback: sms}}, func(s *site) { s.post(s.link(), "action=unsubscribe") }, true},
+		"opt-in":        {[]Via{{Channel: email}, {Channel: sms, OptIn: true}}, func(s *site) { bell(s, "EMAIL") }, true},
+		"two tabs": {two, func(s *site) {
+			var tabs sync.WaitGroup
+			tabs.Go(func() { bell(s, "EMAIL") })
+			bell(s, "SMS")
+			tabs.Wait()
+		}, true},
+		"one on again":  {two, func(s *site) { s.post(s.link(), "action=save&was=news+EMAIL&was=news+SMS"); s.choose(sms, true) }, true},
+		"undone":        {one, func(s *site) { s.post(s.link(), oneClick); s.post(s.link(), "action=undo") }, false},
+		"one of two":    {two, func(s *site) { s.post(s.link(), oneClick) }, false},
+		"swapped":       {[]Via{{Channel: email}, {Channel: sms, OptIn: true}}, func(s *site) { s.post(s.link(), "action=save&was=news+EMAIL&on=news+SMS") }, false},
+		"whole channel": {one, func(s *site) { s.post(s.link(), "action=save&was=*+EMAIL") }, false},
+		"never on":      {[]Via{{Channel: email, OptIn: true}}, func(s *site) { bell(s, "EMAIL") }, false},
+		"application":   {one, func(s *site) { s.choose(email, false) }, false},
+		"undeclared": {one, func(s *site) {
+			require.NoError(s.t, s.all.DeleteCategory(s.ctx, "news"))
+			s.post(s.link(), oneClick)
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, c.via...)
+			c.change(s)
+			require.NoError(t, s.all.SetCategory(s.ctx, "news", Category{Via: append(slices.Clone(c.via), Via{Channel: Inbox})}))
+			s.tell("after the release")
+			require.Equal(t, c.off, len(s.page(InboxParams{}).Items) == 0)
+
+			listed := s.call(s.token("ann"), "GET /me/preferences", "").Body.String()
+			require.Equal(t, c.off, strings.Contains(listed, `"categoryOff":true`))
+			require.JSONEq(t, listed, s.call(s.token("ann"), "PATCH /me/preferences", listed).Body.String())
+		})
+	}
 }

@@ -3,6 +3,7 @@ package users
 import (
 	"context"
 	"encoding/hex"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,12 +24,20 @@ func (c *Client) restoreEvent(k *store.Secret, topic, id, ref string) journal.Ev
 }
 
 // writePreferenceEvents must precede the change, so that a replay finds a stored choice newer than its own event.
-func (c *Client) writePreferenceEvents(ctx context.Context, q store.Querier, id string, ref uuid.UUID, wanted []Preference) error {
+func (c *Client) writePreferenceEvents(ctx context.Context, q store.Querier, id string, ref uuid.UUID, list, wanted []Preference) error {
 	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
-		for _, p := range wanted {
+		for i, p := range wanted {
 			e := c.restoreEvent(k, journal.PreferenceChanged, id, ref.String())
 			e.Category, e.Channel, e.Enabled = strings.ToLower(p.Category), string(p.Channel), p.Enabled
+			if p.Channel == AllChannels {
+				first := slices.IndexFunc(list, func(o Preference) bool { return o.Category == p.Category })
+				e.WholeCategory, e.Removed, e.Channel = true, true, string(list[first].Channel)
+			}
 			events = append(events, e)
+			if p.CategoryOff && (i == 0 || wanted[i-1].Category != p.Category) { // a later choice about the channel must not replace it
+				e.WholeCategory = true
+				events = append(events, e)
+			}
 		}
 		return events
 	})
@@ -43,26 +52,40 @@ on conflict (tenant, ref, category, channel) do update
  where p.changed_at < excluded.changed_at
 returning true`
 
-	// $6 is true if a whole channel was turned on; see turnChannelOnSQL.
-	replayResetSQL = `
-delete from @user_preferences p
- where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.changed_at < $5::text::timestamptz
-   and (p.channel = $4::text or $6::boolean and starts_with(p.channel, $4::text || '.'))
+	// The channel's own event decides about the rest of an existing row.
+	replayCategoryOffSQL = `
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, category_off_at, category_off_source)
+values ($1, $2::uuid, $3, $4, false, $5::text::timestamptz, $5::text::timestamptz, 'import')
+on conflict (tenant, ref, category, channel) do update set ` + keepCategoryOffSQL + `
+ where p.category_off_at is null or p.category_off_at < excluded.category_off_at
 returning true`
+
+	replayChannelOnSQL = turnChannelOnSQL + ` and p.changed_at < $4::text::timestamptz returning true`
 )
 
 // ReplayPreference implements core.Restorer.
 func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
-	c, sql := d.ForTenant(e.Tenant), replayChoiceSQL
-	if e.Removed || e.Enabled && e.Category == "" {
-		sql = replayResetSQL
-	}
+	c, at := d.ForTenant(e.Tenant), e.At.Format(time.RFC3339Nano)
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
 		}
-		return c.query(ctx, q, sql, []any{c.tenant, ref, e.Category, e.Channel, e.At.Format(time.RFC3339Nano), e.Enabled}, []any{&changed}, nil)
+		run := func(sql string, args ...any) error {
+			return c.query(ctx, q, sql, append([]any{c.tenant, ref}, args...), []any{&changed}, nil)
+		}
+		switch {
+		case e.WholeCategory && e.Removed:
+			return run(turnCategoryOnSQL, e.Category, at)
+		case e.WholeCategory:
+			return run(replayCategoryOffSQL, e.Category, e.Channel, at)
+		case e.Removed:
+			changed, err = c.core.Store.ResetPreference(ctx, q, c.tenant, ref, e.Category, e.Channel, e.At)
+			return err
+		case e.Enabled && e.Category == "":
+			return run(replayChannelOnSQL, e.Channel, at)
+		}
+		return run(replayChoiceSQL, e.Category, e.Channel, at, e.Enabled)
 	})
 	return changed, err
 }

@@ -206,8 +206,7 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 // One statement reads all of a user, so that it cannot combine two versions.
 const storedUsersSQL = `
 select x.n, u.erasing, u.name, u.locale, u.time_zone, ` + contactsSQL + `,
-       array(select concat_ws(' ', p.category, p.channel, p.enabled::text) from @user_preferences p
-              where $3::boolean and p.tenant = u.tenant and p.ref = u.ref)
+       case when $3::boolean then ` + chosenSQL + ` end
   from unnest($2::text[]) with ordinality x (id, n)
  cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id offset 0) u`
 
@@ -225,8 +224,8 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	ids := make([]string, len(rows))
 	for i, r := range rows {
 		ids[i] = r.ID
-		r.choices, r.err = checkChanges(r.field, declared, r.Preferences)
-		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool { return p.Category == "" && p.Enabled })
+		r.choices, r.err = checkChanges(r.field, declared, declared, r.Preferences)
+		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool { return (p.Category == "" || p.Channel == AllChannels) && p.Enabled })
 	}
 	var n int
 	var erasing bool
@@ -238,10 +237,7 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 		if erasing {
 			r.err = r.beingErased()
 		}
-		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool {
-			key := strings.ToLower(p.Category) + " " + string(p.Channel)
-			return slices.Contains(chosen, key+" false") || p.Enabled && slices.Contains(chosen, key+" true")
-		})
+		r.choices = slices.DeleteFunc(r.choices, parseChoices(chosen).unchangedBy)
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
 		r.emptied = r.Addresses == nil && len(stored) > 0
 		r.noteRemoved(&u, stored)
@@ -253,16 +249,27 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	})
 }
 
-// An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel, or of a past address. Opt-outs get
-// distinct times, by which the suppression list is paged.
+// unchangedBy reports whether importing p would change nothing.
+func (all choices) unchangedBy(p Preference) bool {
+	if _, off := all.categoryOff(p.Category); p.CategoryOff && !off {
+		return false
+	}
+	s := subject{strings.ToLower(p.Category), p.Channel}
+	return slices.ContainsFunc(all, func(ch choice) bool { return ch.subject == s && (p.Enabled || !ch.enabled && !ch.reset) })
+}
+
+// An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel or category, or of a past address.
+// Opt-outs get distinct times, by which the suppression list is paged.
 const importPreferencesSQL = `
-insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at)
-select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else clock_timestamp() end,
-       'import'::text, clock_timestamp()
-  from unnest($2::text[], $3::text[], $4::text[], $5::text[]) x (ref, category, channel, enabled)
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
+select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else x.now end,
+       'import'::text, x.now, case when x.whole::boolean then x.now end, case when x.whole::boolean then 'import' end
+  from (select x.*, clock_timestamp() as now
+          from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[]) x (ref, category, channel, enabled, whole) offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at
- where p.enabled and not excluded.enabled
+   set enabled = false, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
+       ` + keepCategoryOffSQL + `
+ where not excluded.enabled and (p.enabled or ` + isResetSQL + ` or excluded.category_off_at is not null)
 returning 1`
 
 func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow) error {
@@ -285,7 +292,7 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 			return cmp.Or(err, r.beingErased())
 		}
 		for _, p := range r.choices {
-			choices.add(refs[i], strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled))
+			choices.add(refs[i], strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
 		}
 	}
 	if err = c.setAddresses(ctx, q, refs, addresses, newRefs); err == nil {
@@ -304,7 +311,7 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []*userRow, refs []string) (err error) {
 	for i, r := range rows {
 		if optOuts := slices.DeleteFunc(slices.Clone(r.choices), func(p Preference) bool { return p.Enabled }); err == nil && len(optOuts) > 0 {
-			err = c.writePreferenceEvents(ctx, q, r.ID, uuid.MustParse(refs[i]), optOuts)
+			err = c.writePreferenceEvents(ctx, q, r.ID, uuid.MustParse(refs[i]), nil, optOuts)
 		}
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
@@ -20,35 +21,62 @@ import (
 // FromPreference is the Provider and the Source of an entry that stands for a user's opt-out.
 const FromPreference = "preference"
 
-// coversContactSQL mirrors policy.Covers.
-const coversContactSQL = `starts_with(k.channel || '.', {row}.channel || '.')`
+// These mirror policy.Covers, for the preferences p and o.
+const (
+	coversContactSQL      = `starts_with(k.channel || '.', p.channel || '.')`
+	otherCoversContactSQL = `starts_with(k.channel || '.', o.channel || '.')`
+)
+
+// IsResetSQL is true if the row p of user_preferences holds no choice about its channel; see [Store.ResetPreference].
+const IsResetSQL = `((p.reset_at >= p.changed_at) is true)`
+
+// appliesSQL is true if p stands for an entry of the contact k. Several rows can record the opt-out of a whole category, so only
+// the newest counts. It covers the channels that have neither an opt-out of their own nor a later reset.
+const appliesSQL = `
+case when p.whole then p.at is not null and not exists (
+         select from @user_preferences o
+          where o.tenant = p.tenant and o.ref = p.ref and o.category = p.category
+            and ((o.category_off_at, o.channel) > (p.at, p.channel)
+                 or not o.enabled and (o.changed_at > p.at or (o.reset_at >= o.changed_at) is not true)
+                    and ` + otherCoversContactSQL + `) offset 0)
+     else not p.enabled and not ` + IsResetSQL + ` and ` + coversContactSQL + ` end`
 
 // An opt-out covers the user's current addresses and devices, and the past addresses that nobody has now. The ID starts with
-// the user's ref, by which it is found again.
-var optOutsTemplate = `
+// the user's ref, by which it is found again. The source has each preference p twice: for its channel, and for its whole category.
+const optOutsTemplate = `
 select * from (
-    select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category, p.channel as chosen, p.changed_at, x.later
+    select x.id, p.ref, p.tenant, k.channel, k.canonical, k.device, p.category,
+           case when p.whole then k.channel else p.channel end as chosen, p.at as changed_at, x.later
       from {source}
      cross join lateral (
         select encode(substr(uuid_send(p.ref), 1, 10) || substr(sha256(convert_to(
-                   concat_ws(' ', p.ref, p.category, p.channel, k.channel, k.canonical), 'UTF8')), 1, 6), 'hex')::uuid as id,
+                   concat_ws(' ', p.ref, p.category, case when not p.whole then p.channel end, k.channel, k.canonical),
+                   'UTF8')), 1, 6), 'hex')::uuid as id,
                array(select o.category from @user_preferences o
-                      where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.changed_at
-                        and ` + strings.ReplaceAll(coversContactSQL, "{row}", "o") + `) as later
+                      where o.tenant = p.tenant and o.ref = p.ref and o.enabled and o.changed_at > p.at
+                        and ` + otherCoversContactSQL + `) as later
         offset 0) x
-     where $1::text[] is not null and not p.enabled and ` + strings.ReplaceAll(coversContactSQL, "{row}", "p") + ` and p.category <> all(x.later)
+     where $1::text[] is not null and ` + appliesSQL + ` and p.category <> all(x.later)
        and (k.removed_at is null or not k.device and not exists (
                select from @user_contacts o
                 where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.removed_at is null offset 0))
        and coalesce(p.tenant = $2::text, true) and $3::text in ('', k.channel) and $4::text in ('', p.category)
-       and p.changed_at >= $5::timestamptz and (p.changed_at, x.id) < ($6::timestamptz, $7::uuid)
-     order by p.changed_at desc fetch first ($8::bigint) rows with ties
+       and p.at >= $5::timestamptz and (p.at, x.id) < ($6::timestamptz, $7::uuid)
+     order by p.at desc fetch first ($8::bigint) rows with ties
 ) e order by e.changed_at desc, e.id desc limit $8::bigint`
 
 const (
 	preferencesOfContactSQL = ` k
-     cross join lateral (select * from @user_preferences p where p.tenant = k.tenant and p.ref = k.ref offset 0) p`
-	newestOptOutsSQL = `not p.enabled and p.changed_at between $5::timestamptz and $6::timestamptz order by p.changed_at desc offset 0) p
+     cross join lateral (
+        select p.*, w.whole, case when w.whole then p.category_off_at else p.changed_at end as at
+          from @user_preferences p, (values (false), (true)) w (whole) where p.tenant = k.tenant and p.ref = k.ref offset 0) p`
+	newestOptOutsSQL = `(
+        (select p.*, false as whole, p.changed_at as at from @user_preferences p
+          where {scope} and not p.enabled and p.changed_at between $5::timestamptz and $6::timestamptz order by p.changed_at desc)
+        union all
+        (select p.*, true, p.category_off_at from @user_preferences p
+          where {scope} and p.category_off_at between $5::timestamptz and $6::timestamptz order by p.category_off_at desc)
+        order by at desc offset 0) p
      cross join lateral (select * from @user_contacts k where k.tenant = p.tenant and k.ref = p.ref offset 0) k`
 )
 
@@ -60,8 +88,8 @@ var (
 	optOutsByIDSQL = register(optOutsTemplate, "{source}",
 		`(select u.tenant, u.ref from @users u where u.ref between ($1::text[])[1]::uuid and ($1::text[])[2]::uuid offset 0) u
      cross join lateral (select * from @user_contacts k where k.tenant = u.tenant and k.ref = u.ref offset 0)`+preferencesOfContactSQL)
-	optOutsByTenantSQL = register(optOutsTemplate, "{source}", `(select * from @user_preferences p where p.tenant = $2::text and `+newestOptOutsSQL)
-	optOutsByTimeSQL   = register(optOutsTemplate, "{source}", `(select * from @user_preferences p where p.channel <> '' and `+newestOptOutsSQL)
+	optOutsByTenantSQL = register(optOutsTemplate, "{source}", strings.ReplaceAll(newestOptOutsSQL, "{scope}", `p.tenant = $2::text`))
+	optOutsByTimeSQL   = register(optOutsTemplate, "{source}", strings.ReplaceAll(newestOptOutsSQL, "{scope}", `p.channel <> ''`))
 )
 
 // UserOptOuts returns the entries that users' preferences stand for. f must name an ID or addresses.
@@ -145,11 +173,44 @@ func (e *Suppression) isPreference() bool {
 	return e.Provider == FromPreference && e.Reason == SuppressUnsubscribe
 }
 
-var removeOptOutSQL = register(`
-delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and p.enabled::int = 0
+var (
+	categoryOffSQL = register(`
+select max(p.category_off_at) from (select * from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 offset 0) p`)
+
+	deletePreferenceSQL = register(`
+delete from @user_preferences p
+ where p.tenant = $1 and p.ref = $2::uuid and p.category = $3 and p.channel = $4 and coalesce(p.changed_at < $5::timestamptz, not p.enabled)
 returning true`)
 
-// RemoveUserOptOuts deletes the preferences behind the entries that r selects by ID or address, and returns the number of entries.
+	// $6 is when the category was turned off. The user's lock keeps an erasure from leaving a row behind.
+	resetPreferenceSQL = register(`
+with locked as materialized (
+    select u.ref, coalesce($5::timestamptz, statement_timestamp()) as at from @users u where u.ref = $2::uuid and not u.erasing for key share
+)
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, reset_at)
+select $1::text, u.ref, $3::text, $4::text, false, u.at, u.at from locked u
+on conflict (tenant, ref, category, channel) do update set enabled = false, changed_at = excluded.changed_at, reset_at = excluded.reset_at
+ where p.changed_at < excluded.changed_at
+   and (p.changed_at <= $6::timestamptz or not ` + IsResetSQL + ` and (not p.enabled or $5::timestamptz is not null))
+returning true`)
+)
+
+// ResetPreference returns a channel of a category to its default. It removes any choice from before at, or only an opt-out if at
+// is zero. If the whole category is off, a row must remain: it exempts this channel, and keeps the others off.
+func (s *Store) ResetPreference(ctx context.Context, q Querier, tenant string, ref uuid.UUID, category, channel string, at time.Time) (bool, error) {
+	var off time.Time
+	if err := q.QueryRow(ctx, s.sql(categoryOffSQL), tenant, pgUUID(ref), category).Scan(timeScanner{&off}); err != nil {
+		return false, err
+	}
+	st, args := deletePreferenceSQL, []any{tenant, pgUUID(ref), category, channel, optionalTime(at)}
+	if !off.IsZero() {
+		st, args = resetPreferenceSQL, append(args, stored(off))
+	}
+	changed, err := collect(ctx, q, s.sql(st), args, pgx.RowTo[bool])
+	return len(changed) > 0, err
+}
+
+// RemoveUserOptOuts resets the preferences behind the entries that r selects by ID or address, and returns the number of entries.
 // A device's entry needs its ID, because applications clear a token's entries whenever it is registered.
 func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (int, error) {
 	found, err := s.UserOptOuts(ctx, q, r.SuppressionFilter)
@@ -159,7 +220,7 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 	found = slices.DeleteFunc(found, func(e Suppression) bool { return e.device && r.ID == uuid.Nil })
 	var events []Suppression
 	for _, e := range found {
-		err := Query(ctx, q, s.sql(removeOptOutSQL), []any{e.Tenant, pgUUID(e.Owner), e.Category, e.chosenChannel}, discardRows)
+		_, err := s.ResetPreference(ctx, q, e.Tenant, e.Owner, e.Category, e.chosenChannel, time.Time{})
 		if err == nil {
 			err = s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
 				return []journal.Event{{

@@ -19,6 +19,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", ctidScan, "notifications_pkey",
 				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
+				"user_preferences_category_off",
 				"notification_attempts_pkey", // of jobs that were tried before
 			},
 			bounds: map[string]string{
@@ -31,6 +32,7 @@ func (p *planTables) claimPlans() map[string]planned {
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", "notification_queue_due", "notification_queue_pkey", "notifications_pkey",
 				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
+				"user_preferences_category_off",
 				"notification_attempts_pkey",
 			},
 		},
@@ -89,7 +91,10 @@ func (p *planTables) schedulePlans() map[string]planned {
 	owned := slices.Clone(jobs) // without a tenant, a custom plan reads no limits at all
 	owned[0].Tenant = "a"
 	// channel_states has one row per channel.
-	rules := []string{"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off"}
+	rules := []string{
+		"Seq Scan on channel_states", "suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
+		"user_preferences_category_off",
+	}
 	return map[string]planned{
 		"insert":     {sql: p.store.sql(insertSQL), args: insertArgs(owned, resultIndexes, Handoff{}), free: true, reads: []string{"tenant_limits_pkey"}},
 		"hand over":  {sql: p.store.sql(insertHandedOffSQL), args: insertArgs(jobs, resultIndexes, handoff), free: true, reads: rules},
@@ -210,6 +215,7 @@ func (p *planTables) flowPlans() map[string]planned {
 			reads: []string{
 				"channel_states_pkey", "claim_marks_last", due, flow, ctidScan, "notifications_pkey", "notification_attempts_pkey",
 				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
+				"user_preferences_category_off",
 			},
 			bounds: map[string]string{flow: "ROW(next_attempt_at, id) > ROW("},
 		},

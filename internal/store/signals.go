@@ -31,7 +31,8 @@ const rulesSQL = `(select nullif(0
     + coalesce((select 2 + 64 * (` + budgetsSQL + ` is not null)::int from @tenant_limits r order by r.tenant limit 1), 0)
     + coalesce((select 4 from @tenant_endpoints r order by r.id limit 1), 0)
     + coalesce((select 16 from @tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1), 0)
+    + coalesce((select 32 from @user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from @user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0))`
 
 var readRulesSQL = register(`select coalesce(` + rulesSQL + `, 0)`)

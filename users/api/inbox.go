@@ -26,7 +26,8 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 		Serve: s.getPreferences, Response: preferences{}, Returns: "The preferences",
 	}, {
 		Op: operation("set-"+whose+"-preferences", http.MethodPatch, prefix+"/preferences", "Change preferences",
-			"Stores the listed choices, all or none. Opting in never lifts a STOP, a complaint or an operator's block."),
+			"Stores the listed choices, all or none. Opting in never lifts a STOP, a complaint or an operator's block. "+
+				"Under /me/, turning off a category's last channel turns off the whole category."),
 		Serve: s.setPreferences, Body: preferenceChanges{}, Batch: true,
 		Example:  `{"preferences": [{"category": "mention", "channel": "EMAIL", "enabled": false}]}`,
 		Response: preferences{}, Returns: "All preferences",
@@ -102,17 +103,18 @@ type preferenceChanges struct {
 
 type preferenceChange struct {
 	Category    string          `json:"category" doc:"A declared category, or * for the whole channel"`
-	Channel     notifyq.Channel `json:"channel"`
+	Channel     notifyq.Channel `json:"channel" wildcard:"*" doc:"One of the category's channels, or * for the whole category"`
 	Enabled     bool            `json:"enabled"`
 	Title       string          `json:"title,omitempty" readOnly:"true"`
 	Essential   bool            `json:"essential,omitempty" readOnly:"true"`
 	FallbackFor string          `json:"fallbackFor,omitempty" readOnly:"true"`
 	Blocked     string          `json:"blocked,omitempty" readOnly:"true"`
 	ChannelOff  bool            `json:"channelOff,omitempty" doc:"As it was listed. With it, an entry that is still off changes nothing"`
+	CategoryOff bool            `json:"categoryOff,omitempty" doc:"As it was listed. With it, an entry that is still off changes nothing"`
 }
 
 func (p preferenceChange) preference() users.Preference {
-	return users.Preference{Category: p.Category, Channel: p.Channel, Enabled: p.Enabled, ChannelOff: p.ChannelOff}
+	return users.Preference{Category: p.Category, Channel: p.Channel, Enabled: p.Enabled, ChannelOff: p.ChannelOff, CategoryOff: p.CategoryOff}
 }
 
 func (s server) getPreferences(ctx context.Context, c *route.Call) (any, error) {

@@ -116,6 +116,18 @@ func TestErrorsNameTheMemberAndStoreNothing(t *testing.T) {
 	require.NotContains(t, s.logs.String(), "canary")
 }
 
+func TestAWholeCategoryIsTurnedOffAndOn(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	s.ok(acme, "PUT /users/a", `{}`)
+	listed := s.ok(acme, "PATCH /users/a/preferences", `{"preferences": [{"category": "mention", "channel": "*", "enabled": false}]}`)
+	require.Contains(t, listed, `"categoryOff":true`)
+	require.JSONEq(t, listed, s.ok(acme, "PATCH /users/a/preferences", listed))
+	listed = s.ok(acme, "PATCH /users/a/preferences", `{"preferences": [{"category": "mention", "channel": "*", "enabled": true}]}`)
+	require.NotContains(t, listed, "categoryOff")
+	require.NotContains(t, listed, `"enabled":false`)
+}
+
 func TestABatchImportsPreferencesAndNamesEveryBadUser(t *testing.T) {
 	t.Parallel()
 	s := serve(t)

@@ -81,13 +81,14 @@ type Profile struct {
 
 // Choice is a preference with its origin.
 type Choice struct {
-	_            struct{}        `additionalProperties:"true"`
-	Category     string          `json:"category"`
-	Channel      notifyq.Channel `json:"channel"`
-	Enabled      bool            `json:"enabled"`
-	Source       string          `json:"source" doc:"default, essential, api, import, token, page, link, address or unknown"`
-	ChangedAt    time.Time       `json:"changedAt,omitzero" required:"false"`
-	WholeChannel bool            `json:"wholeChannel" doc:"The choice was made for all categories of the channel"`
+	_             struct{}        `additionalProperties:"true"`
+	Category      string          `json:"category"`
+	Channel       notifyq.Channel `json:"channel"`
+	Enabled       bool            `json:"enabled"`
+	Source        string          `json:"source" doc:"default, essential, api, import, token, page, link, address or unknown"`
+	ChangedAt     time.Time       `json:"changedAt,omitzero" required:"false"`
+	WholeChannel  bool            `json:"wholeChannel" doc:"The choice was made for all categories of the channel"`
+	WholeCategory bool            `json:"wholeCategory,omitempty" doc:"The choice was made for all channels of the category"`
 }
 
 var sources = map[string]string{
@@ -100,6 +101,9 @@ func Origin(c Choice) string {
 	text, ok := sources[c.Source]
 	if !ok {
 		text = "Set in an unknown way"
+	}
+	if c.WholeCategory {
+		text += ", for the whole category"
 	}
 	if c.WholeChannel {
 		text += ", for the whole channel"

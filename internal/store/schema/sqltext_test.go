@@ -61,7 +61,7 @@ var joined = map[string]struct {
 	"internal/store/retry_time.go":          {1, "constants"},
 	"internal/store/tenant_admissions.go":   {1, "constants"},
 	"internal/store/notifications.go":       {1, "constants"},
-	"internal/store/opt_outs.go":            {1, "constants"},
+	"internal/store/opt_outs.go":            {2, "constants"},
 	"users/declare.go":                      {1, "constants"},
 	"users/client.go":                       {1, "schema.Quote"},
 	"notifyqtest/schema.go":                 {1, "schema.Quote"},

@@ -25,6 +25,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -362,4 +363,42 @@ func (p inboxTab) takePictures(name string) {
 		require.NoError(p.t, png.Encode(&file, both))
 		require.NoError(p.t, os.WriteFile(filepath.Join(*inboxPictures, name+suffix), file.Bytes(), 0o600))
 	}
+}
+
+func TestTheBellAndThePageTurnOffACategoryWithItsLastChannel(t *testing.T) {
+	tab, s := openTab(t), serveInbox(t)
+	via := []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelEmail}}
+	addChannel := func(channel notifyq.Channel) {
+		via = append(via, users.Via{Channel: channel})
+		require.NoError(t, s.people.SetCategory(t.Context(), "activity", users.Category{Via: via}))
+	}
+	const switchedOn = `$('ul').ariaBusy === 'false' && $$('[value^=activity]').map(n => n.checked)`
+	p := visit(t, tab, s.url)
+	p.click(bell)
+	p.click(`[name=preferences]`)
+	p.click(`[value="activity INBOX"]`)
+	p.click(`[value="activity EMAIL"]`)
+	s.await("both changes are stored", func() bool {
+		list, err := s.people.Preferences(t.Context(), "ann")
+		return err == nil && !list[0].Enabled && !list[1].Enabled
+	})
+	addChannel(notifyq.ChannelSMS)
+	p.click(`[value="activity EMAIL"]`)
+	p.await(switchedOn, "false,true,false")
+
+	queue, err := notifyq.NewClient(s.db.Pool, notifyq.ClientConfig{Schema: s.db.Schema})
+	require.NoError(t, err)
+	linked, err := users.New(s.db.Pool, queue, users.Config{URL: "http://" + s.address})
+	require.NoError(t, err)
+	link, err := linked.PreferencesURL(t.Context(), "bob")
+	require.NoError(t, err)
+	do(t, tab, chromedp.Navigate(link))
+	for _, v := range via {
+		do(t, tab, chromedp.Click(chromedp.CSS(`[name=on][value="activity `+v.Channel+`"]`)))
+	}
+	do(t, tab, loads(chromedp.Click("main button")))
+	addChannel("CHAT")
+	do(t, tab, chromedp.Navigate(link))
+	const checked = `String([...document.querySelectorAll('[name=on][value^=activity]')].map(n => n.checked))`
+	require.Equal(t, "false,false,false,false", got(t, tab, chromedp.Evaluate[string](checked)))
 }

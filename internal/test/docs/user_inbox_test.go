@@ -16,6 +16,8 @@ func _(ctx context.Context, client *notifyq.Client, people *users.Client, mux *h
 	list, err := people.SetPreferences(ctx, "u42", users.Preference{Category: "mention", Channel: notifyq.ChannelEmail, Enabled: false})
 	_, _ = list, err
 	list, err = people.SetPreferences(ctx, "u42", users.Preference{Category: users.AllCategories, Channel: notifyq.ChannelSMS})
+	_, _ = list, err
+	list, err = people.SetPreferences(ctx, "u42", users.Preference{Category: "mention", Channel: users.AllChannels})
 
 	app.Mount(mux) // serves /me/
 	link, err := people.PreferencesURL(ctx, "u42")

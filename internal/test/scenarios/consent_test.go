@@ -77,6 +77,25 @@ func (s settings) remainsAny(tenant, to, channel string) bool {
 	return slices.ContainsFunc(everyCategory(), func(name string) bool { return s.remains(tenant, to, channel, name) })
 }
 
+// noteCategoryOff records it if a link has turned off the last channel of a category, and thus the category itself. That also
+// stops the channels that the category does not have, until the user turns it on again.
+func (r *runner) noteCategoryOff(ctx context.Context, u user, name string, before []users.Preference) error {
+	isOn := func(p users.Preference) bool { return p.Category == name && p.Enabled }
+	after, err := r.usersOf(u).Preferences(ctx, u.id)
+	isOff := slices.ContainsFunc(after, func(p users.Preference) bool { return p.Category == name && p.CategoryOff })
+	if !isOff || slices.ContainsFunc(after, isOn) {
+		return err
+	}
+	for _, channel := range []string{"EMAIL", "SMS", "PUSH", "INBOX"} {
+		if !slices.Contains(channelsOf(r.current().category(name)), channel) {
+			r.note(ctx, "kept %v category=%s channel=%s", u, name, channel)
+		} else if slices.ContainsFunc(before, isOn) {
+			r.note(ctx, "prefer %v category=%s channel=%s", u, name, channel)
+		}
+	}
+	return nil
+}
+
 // mute turns a whole channel off, or on again.
 func (r *runner) mute(ctx context.Context, s step) error {
 	u, now, channel := userOf(s), r.current(), s.text("channel")

@@ -11,7 +11,7 @@ import (
 //	token     the owner of a device
 //	had       a current or past address or device of a user
 //	prefer    a user's latest choice
-//	kept      an unsubscribe of an address may have become a user's choice
+//	kept      an unsubscribe of an address may have become a user's choice, or a whole category may be off
 //	muted     a user has turned off a category with its whole channel
 //	left      an erasure has left a user's opt-out at an address
 //	remains   an erasure may have done so

@@ -220,6 +220,7 @@ func (r *runner) unsubscribe(ctx context.Context, s step) error {
 	case len(erased) > 0: // the call may have been for the user who has the ID now
 		want = append(want, http.StatusNotFound)
 	}
+	before, _ := r.usersOf(u).Preferences(ctx, u.id) // the user may be unknown
 	response, form := httptest.NewRecorder(), strings.NewReader("List-Unsubscribe=One-Click")
 	r.users.Handler().ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodPost, c.UnsubscribeURL, form))
 	if !slices.Contains(want, response.Code) {
@@ -228,6 +229,7 @@ func (r *runner) unsubscribe(ctx context.Context, s step) error {
 	if response.Code == http.StatusOK {
 		r.note(ctx, "prefer %v category=%s channel=%s", u, c.Category, c.Channel)
 		r.reach("a link unsubscribes")
+		return r.noteCategoryOff(ctx, u, c.Category, before)
 	}
 	return nil
 }

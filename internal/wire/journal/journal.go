@@ -60,6 +60,8 @@ type Event struct {
 	ExpiresAt     time.Time `json:"expiresAt,omitzero"`
 	Enabled       bool      `json:"enabled,omitempty"`
 	Removed       bool      `json:"removed,omitempty"`
+	// WholeCategory marks the opt-out of a category, or its removal. Channel is one of its channels, which 0.5.0 requires.
+	WholeCategory bool `json:"wholeCategory,omitempty"`
 
 	AddressHashes []string `json:"addressHashes,omitempty"`
 	TenantHash    string   `json:"tenantHash,omitempty"` // keeps another installation's purge from applying
