@@ -111,7 +111,9 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	}
 	own, warnings := c.queue.WithWarnings(ctx)
 	result := f.result(own)
-	c.warnOfExtra(own, &n, &f.category)
+	if !f.retracted { // no entry is used then
+		c.warnOfExtra(own, &n, &f.category)
+	}
 	c.warnOfDevices(own, f)
 	if result.Warning = warnings(); result.Warning != "" {
 		c.core.Collect(ctx, result.Warning)
