@@ -48,18 +48,26 @@ func (c *Client) Run(ctx context.Context) error {
 	}
 }
 
+// The retention of an item that a pause has held starts again, because the user has had no time to see it.
 const pruneNoticesSQL = `
 with old as materialized (
-    select n.tenant, n.ref, n.key from @user_notices n
+    select n.tenant, n.ref, n.key,
+           case when n.scheduled_content is null or not ` + unexpiredSQL + ` then null
+                when ` + store.ItemPausedSQL + ` then statement_timestamp()
+                when ` + store.ItemResumedSQL + ` > n.due_at then ` + store.ItemResumedSQL + ` end as held_until
+      from @user_notices n
      where n.due_at < statement_timestamp() - $1::bigint * interval '1 microsecond'
-     order by n.due_at limit $2 for update skip locked
+     order by n.due_at limit $2 for update of n skip locked
+), kept as (
+    update @user_notices n set due_at = old.held_until from old
+     where old.held_until is not null and n.tenant = any(array[old.tenant]) and n.ref = old.ref and n.key = old.key
 ), gone as (
     delete from @user_notices n using old
-     where n.tenant = any(array[old.tenant]) and n.ref = old.ref and n.key = old.key returning 1
+     where old.held_until is null and n.tenant = any(array[old.tenant]) and n.ref = old.ref and n.key = old.key
 )
-select count(*) from gone`
+select count(*) from old`
 
-// pruneNotices deletes one batch.
+// pruneNotices deletes one batch. Its count includes the held items that it keeps.
 func (c *Client) pruneNotices(ctx context.Context) (deleted int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maintainEvery)
 	defer cancel()

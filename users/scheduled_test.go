@@ -243,6 +243,26 @@ func TestPausedItemsAppearOnResuming(t *testing.T) {
 	}
 }
 
+func TestRetentionStartsWhenAPauseEnds(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: Inbox})
+	pruneAfter := func(d time.Duration) {
+		s.pass(d)
+		_, err := s.all.pruneNotices(s.ctx)
+		require.NoError(t, err)
+	}
+	s.announce("shown before", 0)
+	require.NoError(t, s.queue.Group("sale").Pause(s.ctx, byTest))
+	s.announce("held", 0)
+	pruneAfter(100 * day)
+	s.pass(80 * day)
+	require.NoError(t, s.queue.Group("sale").Resume(s.ctx, byTest))
+	pruneAfter(80 * day)
+	require.Equal(t, []string{"held"}, titles(s.page(InboxParams{})))
+	pruneAfter(20 * day)
+	require.Empty(t, titles(s.page(InboxParams{})))
+}
+
 // outcomes returns the codes of one of ann's notices, by channel.
 func (s *site) outcomes(key string) (codes []string) {
 	s.t.Helper()
