@@ -125,6 +125,7 @@ var logs = map[string]string{
 	"id,event\nKEY,queued\nKEY,failed":                                          "",
 	"id,event,severity\nKEY,accepted,\nKEY,failed,temporary":                    "sent",
 	"id,event,at\nKEY,failed,2026-01-02 03:04:06\nKEY,sent,2026-01-02 03:04:05": "",
+	"id,event,at\nKEY,failed,2026-01-02 03:04:05\nKEY,sent,2026-01-02 03:04:05": "",
 
 	`{"event":"bounce","status":"5.1.1","type":"blocked","notifyq":"KEY"}`:                                       "sent",
 	`{"subject":"Cancelled","last_event":"delivered","tags":[{"name":"notifyq","value":"KEY"}]}`:                 "sent",

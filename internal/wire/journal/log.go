@@ -237,7 +237,7 @@ func (h *logReader) finish() {
 		}
 		for _, e := range r.keys {
 			sent[e.JobID] = sent[e.JobID] || r.status.verdict == wentOut
-			if last := latest[e.JobID]; r.status.verdict != postponed && (last == nil || !e.At.Before(last.keys[0].At)) {
+			if last := latest[e.JobID]; r.status.verdict != postponed && (last == nil || r.follows(last)) {
 				latest[e.JobID] = r
 			}
 		}
@@ -262,6 +262,16 @@ func (h *logReader) finish() {
 			h.Ignored++
 		}
 	}
+}
+
+// follows reports whether r is newer than a record that was read before it. Exports often start with the newest record. Within one
+// second, a failure therefore counts as later than an acceptance, because a retry takes longer.
+func (r *logRecord) follows(before *logRecord) bool {
+	at, other := r.keys[0].At, before.keys[0].At
+	if !at.IsZero() && at.Equal(other) {
+		return before.status.verdict != notSent
+	}
+	return !at.Before(other)
 }
 
 // ListUnclear returns the IDs in h.Unclear in order, and a warning that names their 20 most frequent statuses.
