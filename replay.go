@@ -217,10 +217,34 @@ type replayedCalls struct {
 	// unknown has the dead letters among them. The value is false if no event has the reason, so only at-most-once jobs are ended.
 	unknown map[uuid.UUID]bool
 	items   map[uuid.UUID][]uuid.UUID // the requests that each job decided
+	omitted map[uuid.UUID]store.Omissions
+}
+
+// omissionsIn returns the items that each digest was sent without. They are cancelled, while its other items are sent.
+func omissionsIn(requests map[uuid.UUID]*journal.Event) map[uuid.UUID]store.Omissions {
+	sent := map[uuid.UUID]bool{}
+	for _, e := range requests {
+		sent[e.DecidedBy] = sent[e.DecidedBy] || e.Outcome == store.RequestSent
+	}
+	all := map[uuid.UUID]store.Omissions{}
+	for _, e := range requests {
+		if e.Outcome != store.RequestCancelled || !sent[e.DecidedBy] {
+			continue
+		}
+		if all[e.DecidedBy] == nil {
+			all[e.DecidedBy] = store.Omissions{}
+		}
+		reason := store.OmittedByHook // an event may have no reason
+		if e.Reason == store.OmittedRead || e.Reason == store.OmittedRetracted {
+			reason = e.Reason
+		}
+		all[e.DecidedBy][e.JobID] = store.Omission{Reason: reason, Always: true}
+	}
+	return all
 }
 
 func (r *replay) jobs(ctx context.Context) error {
-	calls := replayedCalls{map[uuid.UUID]time.Time{}, map[uuid.UUID]bool{}, map[uuid.UUID][]uuid.UUID{}}
+	calls := replayedCalls{at: map[uuid.UUID]time.Time{}, unknown: map[uuid.UUID]bool{}, items: map[uuid.UUID][]uuid.UUID{}}
 	requests, failures := map[uuid.UUID]*journal.Event{}, map[uuid.UUID]*journal.Event{}
 	for _, e := range r.ofType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
 		switch id := e.Subject(); {
@@ -246,6 +270,7 @@ func (r *replay) jobs(ctx context.Context) error {
 			r.Ignored++
 		}
 	}
+	calls.omitted = omissionsIn(requests)
 	reasons := map[uuid.UUID]string{}
 	for _, e := range requests {
 		_, called := calls.at[e.DecidedBy]
@@ -360,7 +385,7 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 			if err != nil {
 				return err
 			}
-			return s.ReplaySent(ctx, q, unsent, calls.at)
+			return s.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
 		})
 		if err == nil && unknown != nil {
 			err = r.deadLetter(ctx, calls, unknown, lock)

@@ -103,14 +103,14 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 	}
 	templated := content.IsTemplate(r.Payload) || j.DigestSize > 0 && digest.HasTemplates(r.Payload)
 	switch {
-	case state.Rendering != nil:
+	case state.Rendering != nil && !state.Rendering.HasOnlyOmissions():
 		templated = templated || state.Rendering.Version != ""
 	case !templated && j.DigestSize == 0:
 		r.Message = r.Payload
 		return
 	default:
 		templated = templated || set != nil // templates also combine plain items
-		state.Rendering = c.assumeRendering(ctx, r)
+		state.Rendering = c.assumeRendering(ctx, r, state.Rendering)
 	}
 	if templated && sent {
 		r.TemplateState = "unknown"
@@ -127,15 +127,18 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 }
 
 // assumeRendering stands in for a missing record. It does not read the user, because revealing gives no access to users.
-func (c *Client) assumeRendering(ctx context.Context, r *Revealed) *store.Rendering {
+// known is nil, or has only the omitted items.
+func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.Rendering) *store.Rendering {
 	j := &r.Job
 	if j.Status == StatusSent {
 		r.note("It is unknown whether a template has changed since this message was sent. An earlier release sent it, or only a delivery report confirmed it.")
 	}
-	if j.User != "" && j.DigestSize > 0 {
+	assumed := &store.Rendering{TimeZone: j.TimeZone}
+	if known != nil {
+		assumed.Omitted = known.Omitted
+	} else if j.User != "" && j.DigestSize > 0 {
 		r.note("All items are shown, including any that are omitted from the real message because they were read or retracted.")
 	}
-	assumed := &store.Rendering{TimeZone: j.TimeZone}
 	if j.Category == "" {
 		return assumed
 	}

@@ -61,6 +61,28 @@ func TestAnItemThatItsDigestOmitsIsCancelled(t *testing.T) {
 	}
 }
 
+func TestAnOmittedItemStaysCancelledAfterARestore(t *testing.T) {
+	t.Parallel()
+	a, _, root := newRestorableTenants(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour, UnlessRead: true})
+	a.put(person("ann", home))
+	kept, omitted := a.notify(news("kept", "ann")).Jobs[0], a.notify(news("read", "ann")).Jobs[0]
+	restore := a.backUp()
+	_, err := a.Mark(t.Context(), "ann", users.Read, users.Selection{Key: "read"})
+	require.NoError(t, err)
+	require.Equal(t, []string{home + " [kept]"}, a.run(2*time.Hour))
+	events := a.received()
+
+	restore()
+	replayTwice(t, root, events)
+	require.Empty(t, a.run(2*time.Hour))
+	events = a.received()
+	require.Contains(t, events, `"jobId":"`+kept.String()+`","outcome":"sent"`)
+	require.Contains(t, events, `"jobId":"`+omitted.String()+`","outcome":"cancelled"`)
+	shown, notes := a.reveal(a.job(kept).DigestID)
+	require.Contains(t, string(shown.Message), `"[kept]"`)
+	require.Contains(t, notes, "It is unknown whether a template has changed")
+}
+
 // requireItemOutcomes sends ann a notice for each key, and compares the outcomes and reasons in their events after a retry.
 func (a *app) requireItemOutcomes(want map[string]string, firstAttempt func()) map[string]uuid.UUID {
 	a.t.Helper()

@@ -18,10 +18,16 @@ type Rendering struct {
 	Essential bool        `json:"essential,omitempty"`
 	Omitted   []uuid.UUID `json:"omitted,omitempty"` // items of a digest
 	// Omissions describes the items in Omitted. 0.5.0 did not store it.
-	Omissions map[uuid.UUID]Omission `json:"omissions,omitempty"`
+	Omissions Omissions `json:"omissions,omitempty"`
 	// Checksum detects any other difference. It is too short to identify a message.
 	Checksum *uint16 `json:"sum,omitempty"`
 }
+
+// HasOnlyOmissions reports whether the rest of the record is lost, as after a replay.
+func (r *Rendering) HasOnlyOmissions() bool { return r.Omissions != nil && r.Checksum == nil }
+
+// Omissions has the items that a digest was sent without.
+type Omissions = map[uuid.UUID]Omission
 
 // Omission is why a digest was sent without an item.
 type Omission struct {

@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -264,6 +265,8 @@ with pairs as materialized (
 )
 select p.id from pairs p where exists (select from @notification_queue q where q.id = p.id offset 0)`)
 
+	replayOmissionsSQL = register(`update @notification_outcomes o set rendering = $2::text::json where o.id = $1`)
+
 	endLostClaimsSQL = register(`
 with {end}
 select count(*) from gone`, "{end}", ending{
@@ -272,9 +275,15 @@ select count(*) from gone`, "{end}", ending{
 	}.ctes())
 )
 
-// ReplaySent makes jobs SENT and counts their usage. They must be locked, and not Billed.
-func (s *Store) ReplaySent(ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time) error {
+// ReplaySent makes jobs SENT and counts their usage. They must be locked, and not Billed. omitted is keyed by digest.
+func (s *Store) ReplaySent(ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time, omitted map[uuid.UUID]Omissions) error {
 	_, err := s.replayCalls(ctx, tx, ids, at, replaySentSQL, billReplayedSQL)
+	for _, id := range ids {
+		if items := omitted[id]; err == nil && items != nil {
+			r := Rendering{Omitted: slices.Collect(maps.Keys(items)), Omissions: items}
+			_, err = tx.Exec(ctx, s.sql(replayOmissionsSQL), pgUUID(id), r.Encode())
+		}
+	}
 	return err
 }
 
