@@ -17,8 +17,8 @@ func (h *handler) setChannels(cfg Config) error {
 	h.channels, h.served = slices.Clone(cfg.Channels), map[string][]notifyq.Channel{}
 	check := core.Of(new(notifyq.Client)).CheckChannel
 	for provider, channels := range cfg.ProviderChannels {
-		if h.sources[provider].channel == "" {
-			return invalid("ProviderChannels", `must name only vendors that have a secret, such as "twilio"`)
+		if h.sources[provider].channel == "" && provider != "other" {
+			return invalid("ProviderChannels", `must name only vendors that have a secret, such as "twilio", or "other"`)
 		}
 		for _, channel := range channels {
 			if err := check("ProviderChannels["+provider+"]", string(channel)); err != nil {

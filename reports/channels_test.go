@@ -22,8 +22,8 @@ func TestReplyAppliesToEveryChannelOfItsVendor(t *testing.T) {
 	} {
 		f := newFixture(testSecret)
 		require.NoError(t, f.setChannels(Config{
-			Channels:         []notifyq.Channel{"EMAIL.news", "SMS", "SMS.marketing", "SMS.codes", "SMSX"},
-			ProviderChannels: map[string][]notifyq.Channel{"twilio": {"SMS", "TEXTS"}, "vonage": {"SMS.codes"}},
+			Channels:         []notifyq.Channel{"EMAIL.news", "SMS", "SMS.marketing", "SMS.codes", "SMS.otp", "SMSX"},
+			ProviderChannels: map[string][]notifyq.Channel{"twilio": {"SMS", "TEXTS"}, "vonage": {"SMS.codes"}, "other": {"SMS.otp"}},
 		}))
 		f.expect(t, http.StatusOK, signed(c.provider, c.event))
 		var channels []notifyq.Channel

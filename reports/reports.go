@@ -47,7 +47,8 @@ type Config struct {
 	Channels []notifyq.Channel
 	// ProviderChannels lists the channels that a vendor serves, as in {"twilio": {"TEXTS"}}. A report that names no message,
 	// such as a STOP reply, applies to those and to EMAIL or SMS. It also applies to that channel's subchannels that Channels,
-	// the client or a registered worker names, unless they are listed only for other vendors.
+	// the client or a registered worker names, unless they are listed only for other vendors. List those of
+	// vendors without a secret under "other".
 	ProviderChannels map[string][]notifyq.Channel
 
 	// SESTopics are the ARNs of the SNS topics that may deliver Amazon SES events. The handler confirms their

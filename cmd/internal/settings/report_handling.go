@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/cmd/internal/vendors"
 )
 
 // reportWait parses WorkerConfig.ReportWait, which is zero for "auto" and negative for no wait.
@@ -42,14 +43,19 @@ func (s Settings) ReportChannels() (channels []notifyq.Channel) {
 	if len(r.TwilioTokens)+len(r.VonageSecrets) > 0 {
 		channels = append(channels, notifyq.ChannelSMS)
 	}
-	for _, served := range s.VendorChannels() {
-		channels = append(channels, served...)
+	for vendor, served := range s.VendorChannels() {
+		if vendor != otherVendors {
+			channels = append(channels, served...)
+		}
 	}
 	slices.Sort(channels)
 	return slices.Compact(channels)
 }
 
-// VendorChannels returns the channels of each vendor whose reports are received.
+// otherVendors stands for the vendors whose reports are not received.
+const otherVendors = "other"
+
+// VendorChannels returns the channels of each vendor. It omits gateways, which may use any vendor.
 func (s Settings) VendorChannels() map[string][]notifyq.Channel {
 	r := &s.Reports
 	secrets := map[string][]string{
@@ -59,7 +65,14 @@ func (s Settings) VendorChannels() map[string][]notifyq.Channel {
 	served := map[string][]notifyq.Channel{}
 	for _, channel := range s.Channels {
 		for _, name := range s.ProvidersOf(channel) {
-			if vendor := KindOf(name); len(secrets[vendor]) > 0 && !slices.Contains(served[vendor], channel) {
+			vendor := KindOf(name)
+			if vendors.Find(vendor) == nil {
+				continue
+			}
+			if len(secrets[vendor]) == 0 {
+				vendor = otherVendors
+			}
+			if !slices.Contains(served[vendor], channel) {
 				served[vendor] = append(served[vendor], channel)
 			}
 		}

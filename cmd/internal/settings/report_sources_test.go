@@ -45,6 +45,6 @@ func TestReportsCoverTheChannelsOfTheirVendor(t *testing.T) {
 		"PROVIDER_SMS=vonage", "PROVIDER_SMS_MARKETING=twilio", "PROVIDER_TEXTS=vonage,backup_twilio",
 	}, Options{Role: RoleAPI})
 	require.NoError(t, err)
-	require.Equal(t, map[string][]notifyq.Channel{"twilio": {"SMS.marketing", "TEXTS"}}, s.VendorChannels())
+	require.Equal(t, map[string][]notifyq.Channel{"twilio": {"SMS.marketing", "TEXTS"}, "other": {"SMS", "TEXTS"}}, s.VendorChannels())
 	require.Equal(t, s.Channels, s.ReportChannels())
 }
