@@ -285,7 +285,8 @@ func (c *Client) cancelItems(ctx context.Context, p *CancelParams, g store.Group
 		if err != nil {
 			return false, err
 		}
-		if done.InboxItems += removed; !more || time.Since(began) >= countingFor {
+		done.InboxItems += removed
+		if !more || time.Since(began) >= countingFor {
 			return more, nil
 		}
 	}

@@ -30,7 +30,9 @@ func TestUsersTextWithThePlaceholderDoesNotHoldAnAlert(t *testing.T) {
 			cfg.UnsubscribeURL = c.url
 			b.start(cfg)
 			id := b.schedule(1, func(n *notifyq.Notification) {
-				n.Category, n.Priority, n.Payload = "security", c.priority, []byte(`{"text":"New device: {{unsubscribe_url}}"}`)
+				n.Category = "security"
+				n.Priority = c.priority
+				n.Payload = []byte(`{"text":"New device: {{unsubscribe_url}}"}`)
 			})[0]
 			require.Equal(t, store.WarningNoLink, b.await(id, notifyq.StatusSent).Warning)
 		})

@@ -120,7 +120,8 @@ func (c *Client) readHistory(p *ReplayParams) (h journal.History, err error) {
 			return h, invalid(field, "must have "+[...]string{"an event that can be replayed", "the delivery key of a sent message"}[i])
 		}
 	}
-	if h.Sort(); len(h.Events)+len(h.Unclear) == 0 {
+	h.Sort()
+	if len(h.Events)+len(h.Unclear) == 0 {
 		return h, invalid("Events", "must be set if VendorLog is not")
 	}
 	for i := range h.Events {

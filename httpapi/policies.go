@@ -167,7 +167,8 @@ func (a *apiHandler) dryRunPolicy(ctx context.Context, c *call) (reply, error) {
 			if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
 				return reply{}, err
 			}
-			if p = stored.Policy; !stored.Override && !c.actsAsOperator() { // a first override does not copy these
+			p = stored.Policy
+			if !stored.Override && !c.actsAsOperator() { // a first override does not copy these
 				p.Essential, p.ExpireAfter = false, 0
 			}
 		}

@@ -88,7 +88,9 @@ func (f *fanOut) avoids(full store.Cap) bool { return f.essential && slices.Cont
 
 // dropItem undoes planItem, because the inbox cap is full.
 func (f *fanOut) dropItem(a *addressee) {
-	a.item, a.reached, a.channels[Inbox] = nil, false, skipCap
+	a.item = nil
+	a.reached = false
+	a.channels[Inbox] = skipCap
 	a.notice, a.createdAt = noticeID(f.now), f.now
 	f.payloads.warn(Inbox, "the item was not stored, because the tenant has reached its inboxItems cap")
 }

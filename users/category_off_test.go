@@ -156,7 +156,8 @@ func TestRemovingASuppressionResetsOneChannelOfACategoryThatIsOff(t *testing.T) 
 			for _, e := range page {
 				addresses = append(addresses, e.Address)
 			}
-			if cursor = next; next == "" {
+			cursor = next
+			if next == "" {
 				return addresses
 			}
 		}

@@ -94,7 +94,8 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 		if row, p.exists, err = c.core.Store.LockPolicy(ctx, q, key); err != nil {
 			return nil, err
 		}
-		if p.old = policy.Decode(row).Rules; p.supersedes() || !p.exists {
+		p.old = policy.Decode(row).Rules
+		if p.supersedes() || !p.exists {
 			text, _ := json.Marshal(rules)
 			err = c.core.Store.SetPolicy(ctx, q, key, string(text), p.by())
 		}

@@ -350,9 +350,13 @@ func (c *Client) explainOmitted(ctx context.Context, o Outcome, item uuid.UUID) 
 	text := "Its digest was sent without it, because " + store.WhyOmitted(request.Reason) + "."
 	switch request.Outcome {
 	case store.RequestCancelled:
-		o.Status, o.Code, o.Text = string(notifyq.StatusCancelled), "omitted", text
+		o.Status = string(notifyq.StatusCancelled)
+		o.Code = "omitted"
+		o.Text = text
 	case store.RequestUnknown:
-		o.Status, o.Code, o.Text = "UNKNOWN", "maybe_omitted", text+" An earlier attempt may have sent the digest with it."
+		o.Status = "UNKNOWN"
+		o.Code = "maybe_omitted"
+		o.Text = text + " An earlier attempt may have sent the digest with it."
 	}
 	return o, c.mapError("explain user", err)
 }

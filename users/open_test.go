@@ -433,7 +433,8 @@ func TestOpenNamesTheValuesThatItLoses(t *testing.T) {
 				require.NoError(t, app.Queue.Policies().Set(t.Context(), "news", *d.Policy, op))
 				require.NoError(t, app.Users.SetCategory(t.Context(), "news", users.Category{Title: d.Title, Via: d.Via}))
 			}
-			if start(c.last); c.want == "" {
+			start(c.last)
+			if c.want == "" {
 				require.Empty(t, logs.String())
 			} else {
 				require.Contains(t, logs.String(), c.want)

@@ -449,7 +449,8 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 			return err
 		}
 		before, after, err := c.changePreferences(ctx, q, id, ref, source, defaults, changes)
-		if list = after; err != nil || source == fromAPI {
+		list = after
+		if err != nil || source == fromAPI {
 			return err
 		}
 		emptied, err := c.emptiedCategories(ctx, q, before, after, changes)

@@ -31,7 +31,9 @@ func (c *Client) writePreferenceEvents(ctx context.Context, q store.Querier, id 
 			e.Category, e.Channel, e.Enabled = strings.ToLower(p.Category), string(p.Channel), p.Enabled
 			if p.Channel == AllChannels {
 				first := slices.IndexFunc(list, func(o Preference) bool { return o.Category == p.Category })
-				e.WholeCategory, e.Removed, e.Channel = true, true, string(list[first].Channel)
+				e.WholeCategory = true
+				e.Removed = true
+				e.Channel = string(list[first].Channel)
 			}
 			events = append(events, e)
 			if p.CategoryOff && (i == 0 || wanted[i-1].Category != p.Category) { // a later choice about the channel must not replace it

@@ -416,7 +416,8 @@ func (a *app) keysWithItems() (keys []string) {
 
 func groupNews(key, group string, delay time.Duration, to ...string) users.Notice {
 	n := news(key, to...)
-	if n.Group = group; delay > 0 {
+	n.Group = group
+	if delay > 0 {
 		n.SendAt = time.Now().Add(delay)
 	}
 	return n

@@ -112,7 +112,8 @@ func TestAScheduledItemCanStillBeStopped(t *testing.T) {
 func (s *site) announce(key string, in time.Duration) Result {
 	s.t.Helper()
 	n := headlineFor(key, "ann")
-	if n.Group = "sale"; in > 0 {
+	n.Group = "sale"
+	if in > 0 {
 		n.SendAt = time.Now().Add(in)
 	}
 	return s.send(n)
@@ -166,7 +167,8 @@ func TestAFilterRemovesMoreItemsThanOneBatch(t *testing.T) {
 	removed := 0
 	for filter := (notifyq.ListParams{Tenant: "acme", Group: "sale"}); ; {
 		done, _ := s.cancelBy(filter, false)
-		if removed, filter.Cursor = removed+done.InboxItems, done.Next; done.Next == "" {
+		removed, filter.Cursor = removed+done.InboxItems, done.Next
+		if done.Next == "" {
 			break
 		}
 	}

@@ -109,7 +109,8 @@ func (c *Client) warnOfRemovedFields(ctx context.Context, rows []*userRow) {
 	for _, r := range rows {
 		fields = append(fields, r.removed...)
 	}
-	if slices.Sort(fields); fields != nil {
+	slices.Sort(fields)
+	if fields != nil {
 		c.warn(ctx, "put users", loss.Warning("a stored user", slices.Compact(fields)))
 	}
 }

@@ -126,7 +126,9 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 	if t.Exact.Channel == nil {
 		return "", nil
 	}
-	name, jobs, entry := *t.Exact.Channel, t.Exact, t.Entry
+	name := *t.Exact.Channel
+	jobs := t.Exact
+	entry := t.Entry
 	served, err := r.Store.ServedChannels(ctx, r.Pool)
 	if err != nil || !slices.Contains(served, name) && slices.Contains(t.Channels, name) { // channelWarnings reports that
 		return "", err

@@ -232,7 +232,8 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 		case err != nil:
 			return RedriveCount{}, false, err
 		}
-		if total.Add(RedriveCount{len(found.chosen), found.mayBeDelivered}); found.n < entries {
+		total.Add(RedriveCount{len(found.chosen), found.mayBeDelivered})
+		if found.n < entries {
 			return total, false, nil
 		}
 		after = found.last

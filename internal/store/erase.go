@@ -378,7 +378,9 @@ func inJSON(r rune) string {
 // FindCopies returns the matching jobs, newest first, and whether it has read all jobs. After an error, it returns those so far.
 func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, c CopySearch) (jobs []uuid.UUID, complete bool, err error) {
 	const page = 500
-	sql, pattern, before := findCopiesOfAll, c.pattern(), pgUUID(uuid.Max)
+	sql := findCopiesOfAll
+	pattern := c.pattern()
+	before := pgUUID(uuid.Max)
 	if hasName(c.Tenant) {
 		sql = findCopiesOfTenant
 	}
@@ -390,7 +392,8 @@ func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, c CopySearch
 				return row.Scan(&read, &before, &found)
 			})
 		})
-		if jobs = append(jobs, found...); err != nil || read < page {
+		jobs = append(jobs, found...)
+		if err != nil || read < page {
 			return jobs, err == nil, err
 		}
 	}

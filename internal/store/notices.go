@@ -124,7 +124,8 @@ func (s *Store) dropItems(ctx context.Context, tx Querier, st statement, f ItemF
 		return d, err
 	})
 	for _, d := range byTenant {
-		if total += d.items; err == nil {
+		total += d.items
+		if err == nil {
 			err = s.WriteWithdrawal(ctx, tx, d.tenant, f.Name, d.keys, d.dueFrom)
 		}
 	}

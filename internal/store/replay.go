@@ -169,7 +169,8 @@ func (k *Secret) ReadWithdrawal(e *journal.Event) (w Withdrawal, ok bool) {
 		block.Decrypt(hash[:], hash[:])
 		return hash
 	}
-	if w.Scope = MarkScope(""); e.GroupHash != "" {
+	w.Scope = MarkScope("")
+	if e.GroupHash != "" {
 		w.Scope = plain(e.GroupHash)
 	}
 	for _, text := range e.NoticeHashes {

@@ -41,7 +41,8 @@ func (b *batch) suppress(ctx context.Context) error {
 		}
 		own := r.suppressions(reason)
 		r.Widened = r.Kind == unsubscribed && r.List != "" && len(own) > 0 && own[0].Category == ""
-		if entries = append(entries, own...); r.rematch && r.Tenant == nil {
+		entries = append(entries, own...)
+		if r.rematch && r.Tenant == nil {
 			superseded = append(superseded, r.onArrival().suppressions(reason)...)
 		}
 	}

@@ -39,7 +39,9 @@ func (p *Policy) unknown() members {
 
 // Merge returns the JSON to store for next. It keeps p's unknown members, also in the list entries that next has not changed.
 func (p *Policy) Merge(next Rules) string {
-	stored, known, merged := membersOf([]byte(p.Row.Rules)), p.members(), next.members()
+	stored := membersOf([]byte(p.Row.Rules))
+	known := p.members()
+	merged := next.members()
 	for name, value := range merged {
 		var entries, knownEntries, storedEntries []json.RawMessage
 		if json.Unmarshal(value, &entries) != nil || json.Unmarshal(known[name], &knownEntries) != nil ||

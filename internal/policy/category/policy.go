@@ -132,7 +132,8 @@ func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys [
 	}
 	found, matches := inEffect(keys, rows), make(map[store.PolicyKey]match)
 	for _, k := range keys {
-		if matches[k] = (match{policy: found[k]}); found[k] == nil {
+		matches[k] = match{policy: found[k]}
+		if found[k] == nil {
 			matches[k] = inOtherCase(k, rows)
 		}
 	}

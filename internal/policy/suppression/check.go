@@ -70,7 +70,8 @@ func (c Check) warnOfTenantless(j *gate.Job, l *list, addresses []string) {
 			if e.Tenant != "" || e.AllTenants || e.JobID != uuid.Nil || e.Provider == store.FromPreference {
 				continue
 			}
-			if e.AllTenants = true; Blocks(&e, j.Claimed, false) && c.WarnedAt.CompareAndSwap(last, new(time.Now())) {
+			e.AllTenants = true
+			if Blocks(&e, j.Claimed, false) && c.WarnedAt.CompareAndSwap(last, new(time.Now())) {
 				c.Logger.Warn("suppression.not_applied", "jobId", j.ID, "tenant", j.Tenant, "suppressionId", e.ID)
 				return
 			}

@@ -399,7 +399,9 @@ func TestSystemMailThatPassesATenantlessSuppressionIsLogged(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
 	for _, unrelated := range []notifyq.Suppression{{Tenant: "other"}, {JobID: uuid.New()}, {Category: "invoice"}} {
-		unrelated.Channel, unrelated.Address, unrelated.Reason = "EMAIL", annMail, notifyq.SuppressionBounce
+		unrelated.Channel = "EMAIL"
+		unrelated.Address = annMail
+		unrelated.Reason = notifyq.SuppressionBounce
 		s.ok(errorOf(s.client.Suppressions().Add(t.Context(), unrelated, operator)))
 	}
 	s.request()
