@@ -186,7 +186,9 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 		c.add(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
 	}
 	// Repeating the sample can make any digest too long.
-	c.addNotes(f, slices.DeleteFunc(j.notes, func(n note) bool { return strings.HasPrefix(n.text, "the message was shortened") }))
+	c.addNotes(f, slices.DeleteFunc(j.notes, func(n note) bool {
+		return n.unchecked || strings.HasPrefix(n.text, "the message was shortened")
+	}))
 }
 
 func (c *checker) checkMessage(f *file, j *job, m members) {

@@ -14,6 +14,8 @@ type note struct {
 	text string
 	// refused makes scheduling fail. A worker still sends the job, which an earlier release may have accepted.
 	refused bool
+	// unchecked keeps Check from reporting it, because the template itself is right.
+	unchecked bool
 }
 
 // noteMark surrounds a printed note. It has only digits, so that neither escaping nor a change of case alters it.
