@@ -35,7 +35,7 @@ func TestDefaultsAreTheContract(t *testing.T) {
 			BaseRetryDelay: time.Second, MaxRetryDelay: time.Hour, GiveUpAfter: 24 * time.Hour, RateLimitWindow: time.Hour,
 			MaxUnansweredCalls: 5,
 			Provider:           ProviderMock, ProviderTimeout: 10 * time.Second,
-			WebhookPollInterval: time.Second, WebhookTimeout: 15 * time.Second, WebhookMaxAttempts: 10,
+			WebhookPollInterval: time.Second, WebhookTimeout: 15 * time.Second, WebhookMaxAttempts: 10, WebhookJobBackoff: true,
 		}, s)
 	}
 }
@@ -56,7 +56,7 @@ func TestEverySettingReachesItsField(t *testing.T) {
 		"SMTP_TOKEN_URL=https://h/token", "SMTP_CLIENT_ID=a-b.c", "SMTP_CLIENT_SECRET=0123456789abcde~", "SMTP_TOKEN_SCOPE=https://h/.default x",
 		"SMTP_REFRESH_TOKEN=1//0123456789abc",
 		"WEBHOOK_URL=http://10.1.2.3/w", "WEBHOOK_SECRET=" + secret + "," + other, "WEBHOOK_POLL_INTERVAL_MS=14",
-		"WEBHOOK_TIMEOUT_MS=15", "WEBHOOK_MAX_ATTEMPTS=16", "WEBHOOK_ALLOW_CIDRS=10.0.0.0/8,fd00::/8", "RETENTION_DAYS=17",
+		"WEBHOOK_TIMEOUT_MS=15", "WEBHOOK_MAX_ATTEMPTS=16", "WEBHOOK_JOB_BACKOFF=false", "WEBHOOK_ALLOW_CIDRS=10.0.0.0/8,fd00::/8", "RETENTION_DAYS=17",
 		"EVENT_RETENTION_DAYS=18", "PARKED_EVENT_RETENTION_DAYS=19", "TENANT_WEBHOOK_RETENTION_DAYS=22", "TENANT_WEBHOOK_ALLOW_CIDRS=192.168.0.0/16",
 	}, Options{Role: RoleWorker})
 	require.NoError(t, err)
@@ -158,6 +158,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"WEBHOOK_POLL_INTERVAL_MS":       {"9"},
 		"WEBHOOK_TIMEOUT_MS":             {"0"},
 		"WEBHOOK_MAX_ATTEMPTS":           {"0", "1001"},
+		"WEBHOOK_JOB_BACKOFF":            {"perhaps"},
 		"WEBHOOK_ALLOW_CIDRS":            {"canary", "10.0.0.1/8", "10.0.0.0", "10.0.0.0/8, 11.0.0.0/8", "::ffff:10.0.0.0/104"},
 		"RETENTION_DAYS":                 {"-1", "3651"},
 		"EVENT_RETENTION_DAYS":           {"3651"},
