@@ -218,6 +218,7 @@ func TestANoticeMayHaveNoUsers(t *testing.T) {
 	s := newSite(t, Via{Channel: email})
 	job := s.send(inGroup("g", "a", "ann")).Jobs[0]
 	n := inGroup("g", "b")
+	n.Extra = map[notifyq.Channel]json.RawMessage{email: n.Extra[email]} // unused entries get a warning
 	require.Zero(t, s.send(n))
 	n.Replace = true
 	require.Zero(t, s.send(n))
