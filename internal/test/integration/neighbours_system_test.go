@@ -96,7 +96,8 @@ func TestSystemErasureReadsEachJobAFewTimes(t *testing.T) {
 	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.RuntimeParams["application_name"] = b.Schema })
 	erased, err := b.newClient(pool, notifyq.ClientConfig{}).EraseRecipient(t.Context(), "u@example.test")
 	require.NoError(t, err)
-	require.Equal(t, notifyq.Erased{Erased: jobs}, erased)
+	require.Contains(t, erased.Warning, "Only the newest jobs were searched")
+	require.Equal(t, notifyq.Erased{Erased: jobs, Warning: erased.Warning}, erased)
 	pool.Close() // a session flushes its statistics when it ends
 	require.Eventually(t, func() bool {
 		return b.count(`pg_stat_activity where application_name = $1`, b.Schema) == 0 && read() > before+jobs
