@@ -35,8 +35,11 @@ func (s *server) killBackend(ctx context.Context, f fault) error {
 	defer ours.Release()
 	f.Count = 1
 	killed, err := s.signal(ctx, syscall.SIGKILL, f)
-	for len(killed) > 0 && ours.Ping(ctx) == nil {
-		time.Sleep(time.Millisecond)
+	for last := time.Now(); len(killed) > 0 && ours.Ping(ctx) == nil; time.Sleep(time.Millisecond) {
+		if time.Since(last) > time.Second { // that backend may have been exiting, which causes no recovery
+			killed, _ = s.signal(ctx, syscall.SIGKILL, f) // the server may be recovering by now
+			last = time.Now()
+		}
 	}
 	return errors.Join(err, s.up(ctx))
 }
