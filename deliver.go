@@ -412,7 +412,12 @@ func wrapsAmbiguous(err error) bool {
 	return ok && (marked.class == classAmbiguous || wrapsAmbiguous(marked.err))
 }
 
-const warningPlaceholderRemoved = "the unsubscribe placeholder was removed, because this job has no link"
+const (
+	warningPlaceholderRemoved = "the unsubscribe placeholder was removed, because this job has no link"
+
+	gatewayRetryWarning = "An at-most-once job is retried after a gateway's 5xx, which can send a duplicate. " +
+		"Make the gateway deduplicate by Idempotency-Key, and set PROVIDER_URL_DEDUPLICATES or ProviderConfig.Deduplicates."
+)
 
 // resultOf is engineResult with the copies that the gate dropped and the addresses to suppress.
 func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, err error) engine.Result {
@@ -428,7 +433,7 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 	}
 	r := engineResult(ctx, receipt, err)
 	if j.Park && r.Class == engine.ClassTransient && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(j).Deduplicates {
-		r.Class = engine.ClassAmbiguous
+		w.warnOnce(j, gatewayRetryWarning)
 	}
 	if r.Unanswered {
 		r.KeyMayChange = errors.Is(err, declared.ErrKeyMayChange)

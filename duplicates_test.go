@@ -1,8 +1,10 @@
 package notifyq_test
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -14,19 +16,19 @@ import (
 	"github.com/notifyq/notifyq/providers/resend"
 )
 
-func TestAtMostOnceJobIsNotRetriedAfterAGatewayError(t *testing.T) {
+func TestRetryOfAnAtMostOnceJobAfterAGatewayErrorWarns(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		status       int
 		policy       notifyq.AmbiguousPolicy
 		deduplicates bool
-		want         notifyq.Status
+		warned       bool
 	}{
-		"500":           {500, notifyq.AmbiguousPark, false, notifyq.StatusDeadLettered},
-		"504":           {504, notifyq.AmbiguousPark, false, notifyq.StatusDeadLettered},
-		"503":           {503, notifyq.AmbiguousPark, false, notifyq.StatusSent},
-		"deduplicated":  {500, notifyq.AmbiguousPark, true, notifyq.StatusSent},
-		"at least once": {500, notifyq.AmbiguousRetry, false, notifyq.StatusSent},
+		"500":           {500, notifyq.AmbiguousPark, false, true},
+		"504":           {504, notifyq.AmbiguousPark, false, true},
+		"503":           {503, notifyq.AmbiguousPark, false, false},
+		"deduplicated":  {500, notifyq.AmbiguousPark, true, false},
+		"at least once": {500, notifyq.AmbiguousRetry, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -44,12 +46,8 @@ func TestAtMostOnceJobIsNotRetriedAfterAGatewayError(t *testing.T) {
 			cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Provider: p, Deduplicates: c.deduplicates}
 			b.start(cfg)
 			id := b.schedule(1, func(n *notifyq.Notification) { n.OnAmbiguous = c.policy })[0]
-			if job := b.awaitEnd(id); c.want == notifyq.StatusSent {
-				require.Equal(t, c.want, job.Status)
-			} else {
-				require.Equal(t, notifyq.ReasonAmbiguous, job.Reason)
-				require.EqualValues(t, 1, calls.Load())
-			}
+			require.Equal(t, notifyq.StatusSent, b.awaitEnd(id).Status)
+			require.Equal(t, c.warned, strings.Contains(fmt.Sprint(b.logged("operation.warning")), "can send a duplicate"))
 		})
 	}
 }

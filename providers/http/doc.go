@@ -30,8 +30,7 @@
 //	certificate verification failure                misconfigured
 //	timeout or lost connection after connecting     ambiguous
 //
-// A 5xx is retried, even one from a proxy whose backend accepted the request, so deduplication matters here too. For a
-// job with notifyq.AmbiguousPark, a 5xx other than 503 is ambiguous unless ProviderConfig.Deduplicates is set.
+// Every 5xx is retried, even one from a proxy whose backend accepted the request, so deduplication matters here too.
 // For an unknown recipient, return 400, 410 or 422; a 404 is treated as a wrong URL.
 //
 // The "id" field of a 2xx JSON response, a string or a number, becomes the receipt's ProviderID. Other responses
