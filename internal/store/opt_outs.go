@@ -75,7 +75,8 @@ const (
           where {scope} and not p.enabled and p.changed_at between $5::timestamptz and $6::timestamptz order by p.changed_at desc)
         union all
         (select p.*, true, p.category_off_at from @user_preferences p
-          where {scope} and p.category_off_at between $5::timestamptz and $6::timestamptz order by p.category_off_at desc)
+          where {scope} and p.category <> '' and p.category_off_at between $5::timestamptz and $6::timestamptz
+          order by p.category_off_at desc)
         order by at desc offset 0) p
      cross join lateral (select * from @user_contacts k where k.tenant = p.tenant and k.ref = p.ref offset 0) k`
 )

@@ -14,8 +14,9 @@ create index concurrently if not exists user_preferences_category_off on {{.Sche
     where category_off_at is not null and channel <> '';
 
 ---- step: build user_preferences_tenant_category_off ----
+-- The condition on category is always true. It keeps a claim from sorting this index.
 create index concurrently if not exists user_preferences_tenant_category_off on {{.Schema}}.user_preferences (tenant, category_off_at)
-    where category_off_at is not null;
+    where category_off_at is not null and category <> '';
 
 ---- create above / drop below ----
 
