@@ -280,7 +280,7 @@ func TestSystemAJobFromSQLFollowsItsUser(t *testing.T) {
 		a.unreachable())
 }
 
-func TestSystemPausesHoldJobsButNotInboxItems(t *testing.T) {
+func TestSystemPausesHoldTheJobsOfNotices(t *testing.T) {
 	t.Parallel()
 	root, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Minute}, users.Via{Channel: push, Fallback: sms}), t.Context()
 	a, all := root.tenant("acme"), []string{"ann", "ben"}
@@ -305,7 +305,7 @@ func TestSystemPausesHoldJobsButNotInboxItems(t *testing.T) {
 	require.Empty(t, root.run(time.Hour))
 	inbox, err := a.Inbox(ctx, "ann", users.InboxParams{})
 	require.NoError(t, err)
-	require.Equal(t, 3, inbox.Unread)
+	require.Equal(t, 2, inbox.Unread, "the item of the cancelled group never appeared")
 
 	a.put(person("ann", "new@example.com", "+14155550101"))
 	a.addDevice("ben", "phone")
