@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"strconv"
 	"sync"
 	"time"
@@ -242,6 +243,7 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 		_ = ln.Close()
 		return err
 	}
+	debug.FreeOSMemory() // startup leaves garbage, which an idle process would keep for minutes
 	n.log.InfoContext(ctx, "process.started", "name", n.cfg.Name, "version", Version(), "address", ln.Addr().String(),
 		"metricsAddress", cmp.Or(metricsLn, ln).Addr().String(), "settings", n.cfg.Settings)
 
