@@ -85,6 +85,7 @@ func Check(f Format, payload []byte) []Excess {
 	text, _ := p[field].(string)
 	var e excesses
 	switch f {
+	case Unlimited:
 	case SMS: // Twilio counts an emoji as two characters
 		e.text(field, text, len(utf16.Encode([]rune(text))), min(TwilioCharacters, SNSCharacters, VonageCharacters))
 	case Push:
