@@ -55,7 +55,7 @@ const requestSQL = `
             from @notifications n
             left join lateral (select o.status, o.reason, o.private_reason, o.finished_at,
                                       case when n.digest_size is not null and strpos(o.rendering::text, c.id::text) > 0
-                                           then coalesce(o.rendering -> 'omissions' -> c.id::text, jsonb_build_object('reason', '` + OmittedByHook + `')) end as omission
+                                           then coalesce(o.rendering -> 'omissions' -> c.id::text, json_build_object('reason', '` + OmittedByHook + `')) end as omission
                                  from @notification_outcomes o where o.id = n.id offset 0) o on true
            cross join lateral (select o.omission ->> 'reason' as reason, o.omission ->> 'always' is not null as always) m
            cross join lateral (select bool_or(` + provenAttemptSQL + `) as proven, ` + inDoubtSQL + ` as in_doubt
