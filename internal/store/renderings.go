@@ -54,7 +54,7 @@ func WhyOmitted(reason string) string {
 }
 
 // omissionsOnlySQL is the rendering of the outcome o without what erasure removes. The items' outcomes depend on the rest.
-const omissionsOnlySQL = `nullif(o.rendering::jsonb - '{version,zone,link,essential,sum}'::text[], '{}')::json`
+const omissionsOnlySQL = `nullif(o.rendering::jsonb - array['version', 'zone', 'link', 'essential', 'sum'], jsonb_object(array[]::text[]))::json`
 
 // SentAsStored is the encoded Rendering of a digest that passed no Prepare hook.
 const SentAsStored = "{}"
