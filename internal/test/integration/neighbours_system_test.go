@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
 // The empty tenant has no index, so its pages may scan other tenants' jobs. Cursors then reveal only an approximate
@@ -94,10 +95,10 @@ func TestSystemErasureReadsEachJobAFewTimes(t *testing.T) {
 	}
 	before := read()
 	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.RuntimeParams["application_name"] = b.Schema })
-	erased, err := b.newClient(pool, notifyq.ClientConfig{}).EraseRecipient(t.Context(), "u@example.test")
+	ctx := core.SkipCopies(t.Context()) // that search has its own bound, which does not grow with the erasure
+	erased, err := b.newClient(pool, notifyq.ClientConfig{}).EraseRecipient(ctx, "u@example.test")
 	require.NoError(t, err)
-	require.Contains(t, erased.Warning, "Only the newest jobs were searched")
-	require.Equal(t, notifyq.Erased{Erased: jobs, Warning: erased.Warning}, erased)
+	require.Equal(t, notifyq.Erased{Erased: jobs}, erased)
 	pool.Close() // a session flushes its statistics when it ends
 	require.Eventually(t, func() bool {
 		return b.count(`pg_stat_activity where application_name = $1`, b.Schema) == 0 && read() > before+jobs
