@@ -197,8 +197,10 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.templates.Store(core.RecordOf(&cfg).Templates)
 	c.directory = new(atomic.Value)
 	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)])
-	c.unusedConversions, c.warnedOfList = new(sync.Map), new(atomic.Bool)
-	c.itemChecks, c.lastLogged = new(itemChecks), new(lastLogged)
+	c.unusedConversions = new(sync.Map)
+	c.warnedOfList = new(atomic.Bool)
+	c.itemChecks = new(itemChecks)
+	c.lastLogged = new(lastLogged)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{

@@ -268,11 +268,13 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 				p = policyFromRules(&old.Rules)
 				p.Unsubscribe = p.Unsubscribe || def.Unsubscribe
 				change(&p)
-				switch warning = ""; {
+				switch {
 				case def.Essential:
 					warning = "The override has no effect, because the default policy is essential."
 				case def.Unsubscribe && !p.Unsubscribe:
 					warning = "The unsubscribe links stay, because the default policy has them."
+				default:
+					warning = "" // the transaction may be retried
 				}
 				row, err := ps.row(name, &p)
 				return old.Merge(category.Decode(row).Rules), err

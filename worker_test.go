@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"hash/fnv"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,8 +25,11 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
+	httpprovider "github.com/notifyq/notifyq/providers/http"
+	"github.com/notifyq/notifyq/providers/resend"
 	"github.com/notifyq/notifyq/providers/smtp"
 )
 
@@ -668,4 +673,116 @@ func TestNewWorkerWarnsOfAllowedRecipientsThatMatchNobody(t *testing.T) {
 	require.Contains(t, log.String(), "WorkerConfig.AllowedRecipientsByChannel[SMS]: entry 1 matches no phone number")
 	require.Equal(t, 2, strings.Count(log.String(), "operation.warning"))
 	require.NotContains(t, log.String(), "2025550101")
+}
+
+func TestRetryOfAnAtMostOnceJobAfterAGatewayErrorWarns(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		status       int
+		policy       notifyq.AmbiguousPolicy
+		deduplicates bool
+		warned       bool
+	}{
+		"500":           {500, notifyq.AmbiguousPark, false, true},
+		"504":           {504, notifyq.AmbiguousPark, false, true},
+		"503":           {503, notifyq.AmbiguousPark, false, false},
+		"deduplicated":  {500, notifyq.AmbiguousPark, true, false},
+		"at least once": {500, notifyq.AmbiguousRetry, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var calls atomic.Int32
+			gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				if calls.Add(1) == 1 {
+					w.WriteHeader(c.status)
+				}
+			}))
+			t.Cleanup(gateway.Close)
+			p, err := httpprovider.New(httpprovider.Config{URL: gateway.URL})
+			require.NoError(t, err)
+			b := newBundle(t)
+			cfg := b.config(p)
+			cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Provider: p, Deduplicates: c.deduplicates}
+			b.start(cfg)
+			id := b.schedule(1, func(n *notifyq.Notification) { n.OnAmbiguous = c.policy })[0]
+			require.Equal(t, notifyq.StatusSent, b.awaitEnd(id).Status)
+			require.Equal(t, c.warned, strings.Contains(fmt.Sprint(b.logged("operation.warning")), "can send a duplicate"))
+		})
+	}
+}
+
+func TestBatchesKeepTheBoundOnDuplicates(t *testing.T) {
+	t.Parallel()
+	for size, want := range map[int]notifyq.Status{0: notifyq.StatusSent, 100: notifyq.StatusDeadLettered} {
+		var calls atomic.Int32
+		vendor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if calls.Add(1) == 1 {
+				panic(http.ErrAbortHandler)
+			}
+			_, _ = w.Write([]byte(`{"id":"1"}`))
+		}))
+		t.Cleanup(vendor.Close)
+		p, err := resend.New(resend.Config{Key: "re_key", From: "shop@example.test", URL: vendor.URL, BatchSize: size})
+		require.NoError(t, err)
+		b := newBundle(t)
+		cfg := b.config(p)
+		cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Provider: p, Deduplicates: true}
+		cfg.MaxUnansweredCalls = 1
+		b.start(cfg)
+		id := b.schedule(1, func(n *notifyq.Notification) { n.Payload = []byte(`{"subject":"s","text":"t"}`) })[0]
+		require.Equal(t, want, b.awaitEnd(id).Status)
+	}
+}
+
+// awaitEnd waits until a job is sent or dead-lettered.
+func (b *bundle) awaitEnd(id uuid.UUID) (job notifyq.Job) {
+	b.t.Helper()
+	require.Eventually(b.t, func() bool {
+		job, _ = b.client.Get(b.t.Context(), id)
+		return job.Status == notifyq.StatusSent || job.Status == notifyq.StatusDeadLettered
+	}, patience, poll)
+	return job
+}
+
+var acceptsAll = notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+	return notifyq.Receipt{}, nil
+})
+
+func TestUsersTextWithThePlaceholderDoesNotHoldAnAlert(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		url      string
+		priority notifyq.Priority
+	}{
+		"application without links": {},
+		"HIGH":                      {"https://shop.example/unsubscribe", notifyq.PriorityHigh},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newBundle(t)
+			cfg := b.config(acceptsAll)
+			cfg.UnsubscribeURL = c.url
+			b.start(cfg)
+			id := b.schedule(1, func(n *notifyq.Notification) {
+				n.Category = "security"
+				n.Priority = c.priority
+				n.Payload = []byte(`{"text":"New device: {{unsubscribe_url}}"}`)
+			})[0]
+			require.Equal(t, store.WarningNoLink, b.await(id, notifyq.StatusSent).Warning)
+		})
+	}
+}
+
+func TestCampaignThatPassesATenantlessSuppressionIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	entry := notifyq.Suppression{Channel: notifyq.ChannelEmail, Address: "u@example.test"}
+	_, err := b.client.Suppressions().Add(t.Context(), entry, notifyq.Operation{})
+	require.NoError(t, err)
+	ids := b.schedule(5, func(n *notifyq.Notification) { n.Tenant = "shop" })
+	b.start(b.config(acceptsAll))
+	for _, id := range ids {
+		b.await(id, notifyq.StatusSent)
+	}
+	require.Len(t, b.logged("suppression.not_applied"), 1)
 }

@@ -22,7 +22,7 @@ const policyExample = `{"limits": [{"max": 2, "windowSeconds": 86400}], "quietHo
 
 func (a *apiHandler) policyEndpoints() []endpoint {
 	text := &huma.Schema{Type: huma.TypeString}
-	tenant := parameter{"tenant", "Act as this tenant. Defaults to the key's tenant, if it has one", text}
+	tenant := policyTenant()
 	const path = "/policies/{category}"
 	return []endpoint{{
 		op: huma.Operation{
@@ -43,29 +43,15 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		successes: []success{{status: http.StatusOK, doc: "The policy", body: api.StoredPolicy{}}},
 		problems:  []int{http.StatusNotFound},
 		serve:     getPolicy,
-	}, {
-		op: huma.Operation{
-			OperationID: "set-policy", Method: http.MethodPut, Path: path, Summary: "Set a category's policy", Tags: []string{tagPolicies},
-			Description: "Creates or replaces the tenant's override or, without a tenant, the default. An override replaces the whole " +
-				"default, unless the default is essential. Waiting jobs are checked again. A warning names the removed values.",
-		},
-		scope:     ScopeOperate,
-		query:     []parameter{tenant},
-		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: policyExample, maxBytes: maxBodyBytes},
-		successes: []success{{status: http.StatusOK, doc: "The policy now in effect", body: api.StoredPolicy{}}},
-		serve:     a.setPolicy,
-	}, {
-		op: huma.Operation{
-			OperationID: "update-policy", Method: http.MethodPatch, Path: path, Summary: "Change some fields of a policy", Tags: []string{tagPolicies},
-			Description: "Omitted and null members stay unchanged. false, 0, an empty string or an empty array removes a value. An array " +
-				"replaces the stored one. A missing policy is created, and a tenant's first override starts as a copy of the default.",
-		},
-		scope:     ScopeOperate,
-		query:     []parameter{tenant},
-		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: `{"unsubscribe": true}`, maxBytes: maxBodyBytes},
-		successes: []success{{status: http.StatusOK, doc: "The policy now in effect", body: api.StoredPolicy{}}},
-		serve:     a.updatePolicy,
-	}, {
+	}, policyChange(huma.Operation{
+		OperationID: "set-policy", Method: http.MethodPut, Path: path, Summary: "Set a category's policy",
+		Description: "Creates or replaces the tenant's override or, without a tenant, the default. An override replaces the whole " +
+			"default, unless the default is essential. Waiting jobs are checked again. A warning names the removed values.",
+	}, policyExample, a.setPolicy), policyChange(huma.Operation{
+		OperationID: "update-policy", Method: http.MethodPatch, Path: path, Summary: "Change some fields of a policy",
+		Description: "Omitted and null members stay unchanged. false, 0, an empty string or an empty array removes a value. An array " +
+			"replaces the stored one. A missing policy is created, and a tenant's first override starts as a copy of the default.",
+	}, `{"unsubscribe": true}`, a.updatePolicy), {
 		op: huma.Operation{
 			OperationID: "dry-run-policy", Method: http.MethodPost, Path: path + "/dry-run", Summary: "Try a category's policy", Tags: []string{tagPolicies},
 			Description: "Validates a policy without storing it, and counts the pending jobs that would expire. Repeat the request " +
@@ -91,6 +77,23 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		problems:  []int{http.StatusNotFound},
 		serve:     deletePolicy,
 	}}
+}
+
+func policyTenant() parameter {
+	return parameter{"tenant", "Act as this tenant. Defaults to the key's tenant, if it has one", &huma.Schema{Type: huma.TypeString}}
+}
+
+// policyChange returns an endpoint that stores a policy.
+func policyChange(op huma.Operation, example string, serve func(context.Context, *call) (reply, error)) endpoint {
+	op.Tags = []string{tagPolicies}
+	return endpoint{
+		op:        op,
+		scope:     ScopeOperate,
+		query:     []parameter{policyTenant()},
+		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: example, maxBytes: maxBodyBytes},
+		successes: []success{{status: http.StatusOK, doc: "The policy now in effect", body: api.StoredPolicy{}}},
+		serve:     serve,
+	}
 }
 
 func (c *call) policies() notifyq.Policies {

@@ -119,7 +119,10 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 		}
 		for i, c := range countsByKind(&part) {
 			t := countsByKind(&total)[i]
-			t.Applied, t.Unchanged, t.Unmatched, t.Failed = t.Applied+c.Applied, t.Unchanged+c.Unchanged, t.Unmatched+c.Unmatched, t.Failed+c.Failed
+			t.Applied += c.Applied
+			t.Unchanged += c.Unchanged
+			t.Unmatched += c.Unmatched
+			t.Failed += c.Failed
 		}
 		total.Unmatched, total.Failed = append(total.Unmatched, part.Unmatched...), append(total.Failed, part.Failed...)
 		total.Ignored, rest = total.Ignored+part.Ignored, rest[n:]

@@ -98,7 +98,8 @@ func (j *job) sentWithout(r *request) bool {
 	return j.DigestSize > 0 && j.called(func(c *call) bool { return c.acknowledged() && !c.carries(r) })
 }
 
-// outcomesOfOmitted allows for the digest's earlier calls. Nothing records their items, so one in doubt may count against r.
+// outcomesOfOmitted returns the outcomes that are right for an item that its digest left out. An earlier call of the digest may
+// have included the item, and the queue does not record that. So a digest in doubt allows unknown, and a delivery report allows sent.
 func (l *ledger) outcomesOfOmitted(r *request, digest *job) (want []string) {
 	if !digest.inDoubt() || !digest.called(func(c *call) bool { return c.unknown() && c.carries(r) }) {
 		want = append(want, "cancelled")
