@@ -99,7 +99,7 @@ func TestCheckFindings(t *testing.T) {
 		},
 		"a scheme": {directory{"a/email.tmpl": htmlMail(`<a href="{{.Data.x}}">x</a>`)}, `{"x":"shop://orders/7"}`, []string{`^WARN a/email.tmpl.*scheme`}},
 		"segments": {directory{"a/sms.tmpl": strings.Repeat("x", 161)}, `{}`, []string{`^INFO a/sms.tmpl: is 2 SMS segments in GSM-7$`}},
-		"a quote":  {directory{"a/sms.tmpl": strings.Repeat("x", 70) + "’"}, `{}`, []string{`^WARN .*2 SMS segments in UCS-2, because GSM-7 lacks ’ \(U\+2019\)$`}},
+		"an emoji": {directory{"a/sms.tmpl": strings.Repeat("x", 70) + "👍"}, `{}`, []string{`^WARN .*2 SMS segments in UCS-2, because GSM-7 lacks 👍 \(U\+1F44D\)$`}},
 		"Cyrillic": {directory{"a/sms.tmpl": "«" + strings.Repeat("я", 70)}, `{}`, []string{`^INFO .*2 SMS segments in UCS-2.*lacks я `}},
 		"no words": {
 			directory{"a/email.pl.tmpl": htmlMail("x"), "a/email.cs.tmpl": htmlMail("{{len .Items}}"), "a/email.de.tmpl": htmlMail("x")},

@@ -138,7 +138,7 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 	limits := j.limitsOf(f, whole.with(kept))
 	broken := j.measure(limits, whole.with(kept))
 	if len(broken) == 0 {
-		return whole.members, nil, nil
+		return j.cheapest(f, limits, whole.members, kept), nil, nil
 	} else if j.sensitive || j.probing {
 		return whole.members, &broken[0], nil
 	}
@@ -154,7 +154,10 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 		if limits == size.Slack {
 			d.members = fewerBlocks(d.members, alone)
 		}
-		return d, j.measure(limits, d.with(kept))
+		if left := j.measure(limits, d.with(kept)); len(left) > 0 {
+			return d, left
+		}
+		return d, j.overflow(f, limits, d.members, kept)
 	}
 	var d draft
 	left := broken
@@ -170,11 +173,11 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 			d, left, j.chosen = apply(steps, links, try)
 		}
 	}
-	if len(left) > 0 {
+	if len(left) > 0 && len(j.measure(limits, d.with(kept))) > 0 { // an SMS may still fit with its own punctuation
 		return whole.members, &broken[0], nil
 	}
 	j.shortened(broken[0])
-	return d.members, nil, nil
+	return j.cheapest(f, limits, d.members, kept), nil, nil
 }
 
 // A trial renders a message with the given lengths, and measures it.

@@ -247,6 +247,7 @@ func TestTruncate(t *testing.T) {
 func FuzzFit(f *testing.F) {
 	f.Add("a <b> & https://a.example/c ", "👩‍👩‍👧\"\\", uint16(900))
 	f.Add("https://a.example/", "[", uint16(3000))
+	f.Add("Well… ", "it’s\u200b", uint16(150))
 	const text = `{{.Data.a}} {{.Data.b}} {{range .Data.list}}{{.}} {{end}}END`
 	set := load(f, "t/sms.tmpl", text, "t/push.tmpl", text, "t/telegram.tmpl", text,
 		"t/slack.tmpl", `«text:`+text+`»«json:{"slack":{"blocks":[{"type":"section","text":{"type":"mrkdwn","text":"`+text+`"}}]}}»`)

@@ -122,5 +122,5 @@ func (s *summary) message(lines []string) members {
 	if s.mode != "" {
 		m["telegram"] = members{"parse_mode": quote(s.mode)}.encode()
 	}
-	return s.kept.with(m)
+	return s.kept.with(s.straighten(s.limits, s.markup, m))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
@@ -81,6 +82,17 @@ func TestCutKeepsMarkupValid(t *testing.T) {
 	} {
 		require.Equal(t, c.want, cuts(t, c.text, c.markup)[1:], c.text)
 	}
+}
+
+func FuzzStraighten(f *testing.F) {
+	f.Add("O’Neil… “https://a.example/b”\u00a0–")
+	f.Fuzz(func(t *testing.T, s string) {
+		got := size.Straighten(s)
+		require.True(t, got == s || size.IsGSM(got))
+		require.LessOrEqual(t, size.Segments(got), size.Segments(s))
+		isMark := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+		require.Equal(t, strings.Join(strings.FieldsFunc(s, isMark), ""), strings.Join(strings.FieldsFunc(got, isMark), ""))
+	})
 }
 
 func FuzzCut(f *testing.F) {

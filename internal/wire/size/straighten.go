@@ -1,0 +1,75 @@
+package size
+
+import (
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// straight has the substitutes for punctuation that GSM-7 lacks. It has no letters, such as the ʻokina.
+var straight = []struct{ marks, with string }{
+	{"‘’‚‛′´", "'"},
+	{"“”„‟″«»", `"`},
+	{"‐‑‒–—―−", "-"},
+	{"…", "..."},
+	{"•", "*"},
+	{"‹", "<"},
+	{"›", ">"},
+	{"⁄", "/"},
+	{"\t\u00a0\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u202f\u205f\u3000", " "},
+	{"\u2028\u2029", "\n"},
+	{"\u00ad\u200b\u200e\u200f\u202a\u202c\u2060\u2066\u2068\u2069\ufeff", ""}, // invisible in Latin text
+}
+
+// bareHost matches a name such as shop.example, which phones also make a link.
+var bareHost = lazy(`[\w-]+(?:\.[\w-]+)*\.[a-zA-Z][\w-]+`)
+
+// Straighten replaces the typographic punctuation of an SMS, so that it is sent in GSM-7. It returns s if the result would
+// still need UCS-2, have more segments or have other links.
+func Straighten(s string) string {
+	if IsGSM(s) {
+		return s
+	}
+	plain, ok := substitute(s)
+	if !ok || strings.TrimSpace(plain) == "" || Segments(plain) > Segments(s) || !slices.Equal(targets(s), targets(plain)) {
+		return s
+	}
+	return plain
+}
+
+// substitute returns false if a character outside GSM-7 has no substitute.
+func substitute(s string) (string, bool) {
+	var b strings.Builder
+next:
+	for _, r := range s {
+		if IsGSM(string(r)) {
+			b.WriteRune(r)
+			continue
+		}
+		for _, group := range straight {
+			if strings.ContainsRune(group.marks, r) {
+				b.WriteString(group.with)
+				continue next
+			}
+		}
+		return "", false
+	}
+	return b.String(), true
+}
+
+// targets returns all that a phone may take for a link. Some continue a link to the last letter or digit of its word.
+func targets(s string) (all []string) {
+	isMark := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+	for word := range strings.FieldsSeq(s) {
+		if strings.Contains(word, ".") {
+			all = append(all, bareHost().FindAllString(word, -1)...)
+		}
+		for _, at := range links(word) {
+			all = append(all, word[at[0]:at[1]], strings.TrimRightFunc(word[at[1]:], isMark))
+			if strings.Contains(word, "@") { // as in o’neil@shop.example
+				all = append(all, strings.TrimLeftFunc(word[:at[0]], isMark))
+			}
+		}
+	}
+	return all
+}
