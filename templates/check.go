@@ -3,7 +3,6 @@ package templates
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/jsonfile"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/message"
@@ -236,20 +236,13 @@ func readSample(fsys fs.FS, name string) (members, error) {
 	if err != nil {
 		return nil, err
 	}
-	source = bytes.TrimPrefix(source, []byte("\uFEFF"))
-	if bytes.Contains(source, []byte{0}) {
-		return nil, fmt.Errorf("%s: must be UTF-8, not UTF-16", name)
+	if source, err = jsonfile.Object(name, source); err != nil {
+		return nil, err
 	}
-	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(source, strictjson.Limits{})); ok {
-		if err := json.Unmarshal(source, new(json.RawMessage)); err != nil {
-			broken.Rule += ": " + err.Error() // it names the character
-		}
-		return nil, fmt.Errorf("%s:%d: %s", name, bytes.Count(source[:broken.Offset], []byte("\n"))+1, broken.Rule)
+	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(source, strictjson.Limits{})); ok { // as for a payload
+		return nil, jsonfile.At(name, source, broken.Offset, broken.Rule)
 	}
-	if source = bytes.TrimSpace(source); !isObject(source) {
-		return nil, fmt.Errorf("%s: must be a JSON object of variables", name)
-	}
-	return membersOf(source), nil
+	return membersOf(bytes.TrimSpace(source)), nil
 }
 
 // renderSample renders f for a job that selects it. The job has the notes, also after an error.

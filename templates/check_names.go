@@ -82,6 +82,8 @@ func (l *library) rightName(name string, present map[string]bool) string {
 	if stem, ok := strings.CutSuffix(base, ".json"); ok && !locale.IsCatalogue(name) {
 		if word, tag := splitStem(stem, []string{"messages"}, nil); word != "" {
 			return "messages." + cmp.Or(tag, "LOCALE") + ".json"
+		} else if dir == "." && languageOf(stem) == stem { // the usual name in translation tools
+			return "messages." + stem + ".json"
 		}
 	}
 	stem := otherExtensions.ReplaceAllString(base, "")

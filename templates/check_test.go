@@ -111,7 +111,8 @@ func TestCheckFindings(t *testing.T) {
 		"no sample":      {directory{"a/sms.tmpl": "x"}, "", []string{`^INFO a/sms.tmpl: .*a/sample.json does not exist$`, gsm}},
 		"broken sample":  {directory{"a/sms.tmpl": "x", "a/push.tmpl": "x"}, "{\n\"x\": 1,\n}", []string{`^ERROR a/sample.json:3: `}},
 		"a list":         {directory{"a/sms.tmpl": "x"}, "[]", []string{`^ERROR a/sample.json: must be a JSON object`}},
-		"UTF-16":         {directory{"a/sms.tmpl": "x"}, "\xff\xfe{\x00}\x00", []string{`^ERROR a/sample.json: must be UTF-8`}},
+		"UTF-16":         {directory{"a/sms.tmpl": "{{.Data.x}}"}, "\xff\xfe{\x00\"\x00x\x00\"\x00:\x001\x00}\x00", []string{`^INFO .* in GSM-7$`}},
+		"Windows-1252":   {directory{"a/sms.tmpl": "x"}, "{\n\"x\":\"\xe4\"}", []string{`^ERROR a/sample.json:2: must be saved as UTF-8`}},
 		"the parent":     {directory{"templates/a/push.tmpl": "x", "templates/a/sample.json": "{}"}, "", []string{`^WARN templates: .*parent`}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -159,7 +160,7 @@ func TestUnusedFilesGetTheirRightName(t *testing.T) {
 		"c/email.tmpl":         "c/email.html",
 		"NAME/email.de.tmpl":   "de/email.tmpl",
 		"layout.de.tmpl":       "layout_de.tmpl layout-de.tmpl layout.de.html layout.german.tmpl",
-		"messages.de.json":     "messages_de.json a/messages.de.json message.de.json de.messages.json Messages.DE.json",
+		"messages.de.json":     "messages_de.json a/messages.de.json message.de.json de.messages.json Messages.DE.json de.json",
 		"messages.LOCALE.json": "messages.json",
 	} {
 		for name := range strings.FieldsSeq(names) {

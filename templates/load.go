@@ -96,7 +96,9 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 		} else if err == nil && (isTemplate(name) || locale.IsCatalogue(name)) {
 			var source []byte
 			source, err = fs.ReadFile(fsys, name)
-			into[name] = strings.ReplaceAll(strings.TrimPrefix(string(source), "\uFEFF"), "\r\n", "\n")
+			if into[name] = string(source); isTemplate(name) { // a catalogue may be UTF-16
+				into[name] = strings.ReplaceAll(strings.TrimPrefix(into[name], "\uFEFF"), "\r\n", "\n")
+			}
 		} else if err == nil {
 			into[name] = "" // it may be a misnamed template
 		}

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"unicode"
+
+	"github.com/notifyq/notifyq/internal/wire/jsonfile"
 )
 
 const maxTextBytes = 500
@@ -20,8 +22,8 @@ const maxTextBytes = 500
 var (
 	//go:embed messages.*.json
 	shipped     embed.FS
-	fileName    = regexp.MustCompile(`^messages\.([\w-]{1,64})\.json$`)
-	placeholder = regexp.MustCompile(`\{[^{}]*\}`)
+	fileName    = regexp.MustCompile(`^messages\.([\w@+-]{1,64})\.json$`)
+	placeholder = regexp.MustCompile(`\{[^{}]*\}|%(\d\$)?[sd]\b`)
 )
 
 // Catalogue holds our own words in each language. A nil *Catalogue is the built-in one.
@@ -36,10 +38,7 @@ func (e *entry) UnmarshalJSON(data []byte) error {
 	if data[0] == '"' {
 		data = fmt.Appendf(nil, `{"other":%s}`, data)
 	}
-	if json.Unmarshal(data, (*map[string]string)(e)) != nil {
-		*e = nil // check reports it, and the file's other entries are kept
-	}
-	return nil
+	return json.Unmarshal(data, (*map[string]string)(e))
 }
 
 var builtIn = sync.OnceValue(func() *Catalogue {
@@ -62,33 +61,47 @@ func IsCatalogue(path string) bool { return fileName.MatchString(path) }
 func Load(files map[string]string) (c *Catalogue, problems []string) {
 	c = &Catalogue{maps.Clone(builtIn().languages)}
 	for _, path := range slices.Sorted(maps.Keys(files)) {
-		var entries map[string]entry
-		tag := normalize(strings.TrimSuffix(strings.TrimPrefix(path, "messages."), ".json"))
-		if t, _ := Parse(tag); t.IsRoot() {
+		tag := tagOf(path)
+		t, _ := Parse(tag)
+		object, err := jsonfile.Object(path, []byte(files[path]))
+		if t.IsRoot() {
 			problems = append(problems, path+": must be named after a language, such as messages.de-CH.json")
-		} else if err := json.Unmarshal([]byte(files[path]), &entries); err != nil {
-			problems = append(problems, path+": must be a JSON object of keys and texts")
+			continue
+		} else if err != nil {
+			problems = append(problems, err.Error())
+			continue
 		}
-		merged := map[string]entry{}
+		f, merged := readFile(t, object), map[string]entry{}
 		maps.Copy(merged, c.languages[tag])
-		for _, key := range slices.Sorted(maps.Keys(entries)) {
-			if rule := entries[key].check(strings.ToLower(key)); rule != "" {
-				problems = append(problems, fmt.Sprintf("%s: %.100q %s", path, key, rule))
+		for _, key := range slices.Sorted(maps.Keys(f.entries)) {
+			e := f.finish(key)
+			if e == nil {
 				continue
 			}
-			merged[strings.ToLower(key)], c.languages[tag] = entries[key], merged
+			if e["other"] == "" { // the built-in forms fill its gaps
+				for form, text := range merged[key] {
+					e[form] = cmp.Or(e[form], text)
+				}
+			}
+			merged[key], c.languages[tag] = e, merged
+		}
+		for _, problem := range f.problems {
+			problems = append(problems, path+": "+problem)
 		}
 	}
 	return c, problems
 }
 
+// isOwnName reports whether a key names one of the application's categories or channels.
+func isOwnName(key string) bool {
+	return strings.HasPrefix(key, "category.") || strings.HasPrefix(key, "channel.")
+}
+
 // check returns the rule that an entry breaks, or "".
 func (e entry) check(key string) string {
 	english := builtIn().languages["en"][key]
-	if english == nil && !strings.HasPrefix(key, "category.") && !strings.HasPrefix(key, "channel.") {
+	if english == nil && !isOwnName(key) {
 		return "is not a key of the catalogue"
-	} else if e["other"] == "" {
-		return `must be a text, or an object of plural forms that includes "other"`
 	}
 	for _, form := range slices.Sorted(maps.Keys(e)) {
 		text := e[form]
@@ -97,6 +110,8 @@ func (e entry) check(key string) string {
 			return fmt.Sprintf("has no plural form %.20q", form)
 		case text == "" || len(text) > maxTextBytes || strings.ContainsFunc(text, unicode.IsControl):
 			return fmt.Sprintf("must be one line of 1 to %d bytes", maxTextBytes)
+		case strings.ContainsRune(text, unicode.ReplacementChar):
+			return "has U+FFFD, where a wrong encoding has lost a character"
 		case strings.Contains(english["other"], "{link}") && !strings.Contains(text, "{link}"):
 			return "must contain {link}"
 		}
@@ -138,30 +153,33 @@ func (c *Catalogue) In(wanted ...string) Words {
 	return w
 }
 
-func (w Words) find(key string) (e entry, tag string) {
-	for _, tag = range append(slices.Clip(w.tags), "en") {
-		if e = cmp.Or(w.catalogue, builtIn()).languages[tag][strings.ToLower(key)]; e != nil {
+// find returns the text of the nearest language that has one for the key and, unless n is nil, for that number.
+func (w Words) find(key string, n *big.Rat) (text string) {
+	for _, tag := range append(slices.Clip(w.tags), "en") {
+		e := cmp.Or(w.catalogue, builtIn()).languages[tag][strings.ToLower(key)]
+		if text = e["other"]; e != nil && n != nil {
+			t, _ := Parse(tag)
+			text = cmp.Or(e[Form(t, n)], text)
+		}
+		if text != "" {
 			break
 		}
 	}
-	return e, tag
+	return text
 }
 
 // Count returns a key's text in the plural form for n, which replaces {count}.
 func (w Words) Count(key string, n int) string {
-	e, tag := w.find(key)
-	t, _ := Parse(tag)
-	return strings.ReplaceAll(cmp.Or(e[Form(t, big.NewRat(int64(n), 1))], e["other"]), "{count}", strconv.Itoa(n))
+	return strings.ReplaceAll(w.find(key, big.NewRat(int64(n), 1)), "{count}", strconv.Itoa(n))
 }
 
 // Text returns a key's text, or "" if there is none. Each pair is a placeholder's name, without braces, and its value.
 func (w Words) Text(key string, pairs ...string) string {
-	e, _ := w.find(key)
 	pairs = slices.Clone(pairs)
 	for i := 0; i < len(pairs); i += 2 {
 		pairs[i] = "{" + pairs[i] + "}"
 	}
-	return strings.NewReplacer(pairs...).Replace(e["other"])
+	return strings.NewReplacer(pairs...).Replace(w.find(key, nil))
 }
 
 // Source is embedded in templates.Set. It exports no field or method, so it is invisible to users.

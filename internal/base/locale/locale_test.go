@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding"
+	utf "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/language"
 
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -143,7 +145,7 @@ func TestAFileOverridesKeysOrAddsALanguage(t *testing.T) {
 		"messages.de.json":    `{"button.save": "Sichern", "channel.TEAM_CHAT": "Teamchat"}`,
 		"messages.de_CH.json": `{"button.undo": "Zurück"}`,
 		"messages.ja.json":    `{"button.undo": "元に戻す"}`,
-		"messages.pl.json":    `{"digest.title": {"one": "nowość", "few": "{count} nowości", "other": "nowości: {count}"}}`,
+		"messages.pl.json":    `{"digest.title": {"one": "nowość", "few": "{count} nowości", "many": "nowości: {count}"}}`,
 	})
 	require.Empty(t, problems)
 	swiss := c.In("de-CH")
@@ -162,8 +164,8 @@ func TestBrokenEntriesAreSkippedAndListed(t *testing.T) {
 	for entry, want := range map[string]string{
 		`"digest.titel": "x"`:                                `"digest.titel" is not a key`,
 		`"digest.title": 3`:                                  `"digest.title" must be a text`,
-		`"digest.title": null`:                               `"digest.title" must be a text`,
-		`"digest.title": {"one": "x"}`:                       `"digest.title" must be a text`,
+		`"digest.title": "%d neue"`:                          `"digest.title" has no placeholder %d`,
+		`"digest.title": {"one": ["x"], "other": "x"}`:       `"digest.title" must be a text`,
 		`"digest.title": {"other": "x", "some": "x"}`:        `"digest.title" has no plural form "some"`,
 		`"button.undo": {"other": "x", "one": "x"}`:          `"button.undo" has no plural form "one"`,
 		`"digest.title": "{n}"`:                              `"digest.title" has no placeholder {n}`,
@@ -180,16 +182,20 @@ func TestBrokenEntriesAreSkippedAndListed(t *testing.T) {
 	c, problems := Load(map[string]string{"messages.backup.json": `{}`, "messages.it.json": `{"button.save":`})
 	assert.Equal(t, []string{
 		"messages.backup.json: must be named after a language, such as messages.de-CH.json",
-		"messages.it.json: must be a JSON object of keys and texts",
+		"messages.it.json:1: must be valid JSON: unexpected end of JSON input",
 	}, problems)
 	assert.False(t, c.Has("it"))
 }
 
 func FuzzLoad(f *testing.F) {
 	f.Add(`{"digest.title": {"one": "x", "other": "{count}"}, "category.a": "b"}`)
+	f.Add(`{"digest": {"title_0": "{{count}}", "more": {"string": "{n, plural, few {#}}"}}}`)
+	f.Add("\xff\xfe{\x00}\x00")
 	f.Fuzz(func(t *testing.T, file string) {
 		c, _ := Load(map[string]string{"messages.pl.json": file})
-		require.NotEmpty(t, c.In("pl").Count("digest.title", 2))
+		title := c.In("pl").Count("digest.title", 2)
+		require.NotEmpty(t, title)
+		require.False(t, strings.ContainsRune(title, '\ufffd'))
 		require.Contains(t, c.In("pl").Text("digest.unsubscribe", "link", "URL"), "URL")
 	})
 }
@@ -215,5 +221,84 @@ func TestThePagesLanguage(t *testing.T) {
 	} {
 		p := c.Page(test.stored, test.header, test.byDefault)
 		assert.Equal(t, test.want, p.Lang+" "+p.Dir, test)
+	}
+}
+
+func TestFilesOfTranslationTools(t *testing.T) {
+	const forms = `"one": "{count} plik", "few": "{count} pliki", "many": "{count} plików"`
+	for tool, file := range map[string]string{
+		"Weblate":          `{"digest.title": {` + forms + `}, "button.save": "", "digest.more": {"one": "", "few": "", "many": ""}}`,
+		"empty forms":      `{"digest.title": {"zero": "", "other": null, ` + forms + `}, "button.save": null, "digest.more": {}}`,
+		"nested":           `{"digest": {"title": {` + forms + `}}, "button": {"save": ""}}`,
+		"go-i18n":          `{"digest.title": {"hash": "sha1-1", "description": "d", ` + strings.ReplaceAll(forms, "{count}", "{{.Count}}") + `}}`,
+		"i18next":          `{"digest": {"title_one": "{{count}} plik", "title_few": "{{count}} pliki", "title_many": "{{ count }} plików"}}`,
+		"i18next before 4": `{"digest.title_0": "{count} plik", "digest.title_1": "{count} pliki", "digest.title_2": "{count} plików"}`,
+		"flattened":        `{"digest.title.one": "{count} plik", "digest.title.few": "{count} pliki", "digest.title.many": "%{count} plików"}`,
+		"ICU":              `{"digest.title": "{count, plural, one {# plik} few {{count} pliki} many {# plików} other {# pliku}}"}`,
+		"Transifex":        `{"digest.title": {"string": "{cnt, plural, one {# plik} few {# pliki} many {# plików}}", "character_limit": 40}}`,
+		"Lokalise":         `{"digest.title": {"translation": {` + forms + `}, "notes": "n"}}`,
+	} {
+		c, problems := Load(map[string]string{"messages.pl.json": file})
+		assert.Empty(t, problems, tool)
+		for n, want := range map[int]string{1: "1 plik", 22: "22 pliki", 5: "5 plików"} {
+			assert.Equal(t, want, c.In("pl").Count("digest.title", n), tool)
+		}
+		assert.Equal(t, "Save preferences", c.In("pl").Text("button.save"), tool)
+		assert.Equal(t, "and 2 more", c.In("pl").Count("digest.more", 2), tool)
+	}
+	c, problems := Load(map[string]string{
+		"messages.ja.json":        `{"digest.title": {"other": "{count}件"}, "category": {"other": "他", "a_one": "A", "b": {"other": "B"}}, "name": {"other": "N"}}`,
+		"messages.nl.json":        `{"digest.title": "{count} melding", "digest.title_plural": "{count} meldingen"}`,
+		"messages.sr@latin.json":  `{"button.save": "Sačuvaj"}`,
+		"messages.b+zh+Hant.json": `{"button.save": "儲存"}`,
+		"messages.zh_Hans.json":   `{"button.save": "保存"}`,
+		"messages.pt_BR.json":     `{"button.save": {"message": "Salvar", "description": "d"}}`,
+	})
+	assert.Empty(t, problems)
+	ja := c.In("ja")
+	assert.Equal(t, "1件他ABN", ja.Count("digest.title", 1)+ja.Text("category.other")+ja.Text("category.a_one")+ja.Text("category.b")+ja.Text("name.other"))
+	assert.Equal(t, "1 melding, 2 meldingen", c.In("nl").Count("digest.title", 1)+", "+c.In("nl").Count("digest.title", 2))
+	for tag, want := range map[string]string{"sr-Latn-RS": "Sačuvaj", "zh-TW": "儲存", "zh-CN": "保存", "pt-BR": "Salvar"} {
+		assert.Equal(t, want, c.In(tag).Text("button.save"))
+	}
+}
+
+func TestAMissingPluralFormIsListed(t *testing.T) {
+	for forms, want := range map[string]string{`"other": "pliki: {count}"`: "pliki: 5", `"many": ""`: "5 new notifications"} {
+		c, problems := Load(map[string]string{"messages.pl.json": `{"digest.title": {"one": "plik", ` + forms + `}}`})
+		assert.Equal(t, []string{`messages.pl.json: "digest.title" lacks plural forms of its language: few, many`}, problems)
+		assert.Equal(t, "plik", c.In("pl").Count("digest.title", 1))
+		assert.Equal(t, want, c.In("pl").Count("digest.title", 5))
+	}
+	c, problems := Load(map[string]string{"messages.de.json": `{"digest.title": {"one": "Neu", "other": ""}}`})
+	assert.Len(t, problems, 1)
+	assert.Equal(t, "2 neue Benachrichtigungen", c.In("de").Count("digest.title", 2))
+}
+
+func TestAFileIsReadInItsEncodingOrSkipped(t *testing.T) {
+	const text = "Löschen ഊ"
+	const file = "{\r\n\"button.save\": \"" + text + "\"}"
+	for _, e := range []encoding.Encoding{
+		utf.UTF8BOM, utf.UTF16(utf.LittleEndian, utf.UseBOM), utf.UTF16(utf.LittleEndian, utf.IgnoreBOM),
+		utf.UTF16(utf.BigEndian, utf.UseBOM), utf.UTF16(utf.BigEndian, utf.IgnoreBOM),
+	} {
+		encoded, err := e.NewEncoder().String(file)
+		require.NoError(t, err)
+		c, problems := Load(map[string]string{"messages.de.json": encoded})
+		assert.Empty(t, problems, e)
+		assert.Equal(t, text, c.In("de").Text("button.save"), e)
+	}
+	for text, want := range map[string]string{
+		"L\xf6schen": ":2: must be saved as UTF-8", "LÃ¶schen": ":2: has garbled text", "Itâ€™s": ":2: has garbled text",
+		"L\ufffdschen": `: "button.save" has U+FFFD`, `L\ud800schen`: `: "button.save" has U+FFFD`,
+	} {
+		c, problems := Load(map[string]string{"messages.de.json": "{\n\"button.save\": \"" + text + `"}`})
+		require.Len(t, problems, 1, text)
+		assert.Contains(t, problems[0], "messages.de.json"+want)
+		assert.Equal(t, "Einstellungen speichern", c.In("de").Text("button.save"))
+	}
+	for _, text := range []string{"ACTIVÉ\u00a0!", "Enregistré\u00a0– merci", "Gruß…"} { // their Windows-1252 is also valid UTF-8
+		_, problems := Load(map[string]string{"messages.fr.json": `{"button.save": "` + text + `"}`})
+		assert.Empty(t, problems)
 	}
 }

@@ -21,7 +21,7 @@ func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
 		"a/email.de.tmpl":      `{{define "subject"}}Hallo {{.Locale}}{{end}}{{define "text"}}t{{end}}`,
 		"a/push.ios.tmpl":      `Pushed to {{.User.Name}}`,
 		"a/sample.json":        `{"who":"<Ben>"}`,
-		"a/sms.fil.tmpl":       `{{.Locale}}’{{if .Data.woh}}!{{end}}`,
+		"a/sms.fil.tmpl":       `{{.Locale}}ō{{if .Data.woh}}!{{end}}`,
 		"b/email.html":         `<p>Hi</p>`,
 		"b/sms.tmpl":           `{{.Data.code}}`,
 		"digest/email.de.tmpl": `{{define "subject"}}Neu{{end}}{{define "text"}}{{range .Items}}{{.Text}}{{end}}{{end}}`,
@@ -43,7 +43,7 @@ func TestPreviewShowsEveryFileInASandbox(t *testing.T) {
 		"?template=a/push.ios.tmpl":      `class="bubble".*Pushed to Ann`,
 		"?template=b/sms.tmpl":           `b/sms.tmpl:1:\d+: .Data.code is missing`,
 		"?template=digest/email.de.tmpl": `(?s)Neu.*The text of the item`,
-		"?template=a/sms.fil.tmpl":       `(?s)sms.fil.tmpl <span class="warn">Warning.*1 SMS segment in UCS-2.*Warnings.*woh is optional.*class="bubble" dir="auto">fil’`,
+		"?template=a/sms.fil.tmpl":       `(?s)sms.fil.tmpl <span class="warn">Warning.*1 SMS segment in UCS-2.*Warnings.*woh is optional.*class="bubble" dir="auto">filō`,
 		"?template=b/email.html":         `(?s)email.html <span class="warn">Unused.*b/sms.tmpl <span class="bad">Error.*did you mean b/email.tmpl`,
 		"?template=a/sample.json":        `Template not found`,
 	} {

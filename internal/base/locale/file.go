@@ -1,0 +1,169 @@
+package locale
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/text/language"
+
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// anyCount is the form of a text that was given without forms.
+const anyCount = ""
+
+var (
+	// Translation tools save a text in an object, beside their own notes.
+	textMembers = []string{"translation", "string", "message"}
+	noteMembers = []string{"description", "hash", "id", "context", "developer_comment", "character_limit", "limit", "notes", "tags"}
+
+	// toolPlaceholder matches {{count}}, {{.Count}} and %{count}.
+	toolPlaceholder = regexp.MustCompile(`\{\{ *\.?(?:Plural)?(\w+) *\}\}|%\{(\w+)\}`)
+	icuPlural       = regexp.MustCompile(`^\{ *\w+ *, *plural *,((?:` + icuBranch.String() + `)+)\s*\}$`)
+	icuBranch       = regexp.MustCompile(`\s*(=?\w+)\s*\{((?:[^{}]|\{\w+\})*)\}`)
+
+	// toolTags respells gettext's sr@latin and Android's b+sr+Latn.
+	toolTags = strings.NewReplacer("@latin", "-latn", "@cyrillic", "-cyrl", "@", "-", "+", "-")
+)
+
+func tagOf(path string) string {
+	return toolTags.Replace(strings.TrimPrefix(normalize(fileName.FindStringSubmatch(path)[1]), "b+"))
+}
+
+// A file collects the entries of a catalogue file, in the layouts that translation tools save.
+type file struct {
+	language language.Tag
+	entries  map[string]entry // by lower-case key; nil if it is broken
+	problems []string
+}
+
+func readFile(t language.Tag, object []byte) *file {
+	f := &file{language: t, entries: map[string]entry{}}
+	for key, value := range strictjson.Members(bytes.TrimSpace(object)) {
+		f.read(strings.ToLower(key), value)
+	}
+	return f
+}
+
+func (f *file) report(key, rule string) {
+	f.problems = append(f.problems, fmt.Sprintf("%.100q %s", key, rule))
+}
+
+// read adds a member, which may be a group of keys, as in {"digest": {"title": …}}.
+func (f *file) read(key string, value []byte) {
+	if value[0] != '{' || isEntry(key, value) {
+		key, form := f.splitForm(key)
+		f.add(key, form, value)
+		return
+	}
+	if len(key) > maxTextBytes { // it also limits the depth
+		f.report(key, "is not a key of the catalogue")
+		return
+	}
+	for name, inner := range strictjson.Members(value) {
+		f.read(key+"."+strings.ToLower(name), inner)
+	}
+}
+
+func isEntry(key string, object []byte) bool {
+	for name := range strictjson.Members(object) {
+		if isOwnName(key) && name != "other" && !slices.Contains(textMembers, name) && !slices.Contains(noteMembers, name) {
+			return false // names such as category.billing.invoice
+		}
+	}
+	return isOwnName(key) || builtIn().languages["en"][key] != nil
+}
+
+// splitForm reads a key that ends in its form: digest.title.few, or i18next's digest.title_few, _1 and _plural.
+func (f *file) splitForm(key string) (base, form string) {
+	i := strings.LastIndexAny(key, "._")
+	if i < 0 || len(builtIn().languages["en"][key[:i]]) < 2 {
+		return key, anyCount
+	}
+	base, form = key[:i], key[i+1:]
+	forms := Forms(f.language)
+	if n, err := strconv.Atoi(form); err == nil && n >= 0 && n < len(forms) {
+		return base, forms[n]
+	} else if form == "plural" {
+		return base, "other"
+	}
+	return base, form
+}
+
+func (f *file) add(key, form string, value []byte) {
+	switch {
+	case value[0] == '"':
+		f.addText(key, form, string(strictjson.Unquote(value)))
+	case value[0] == '{' && form == anyCount:
+		for name, inner := range strictjson.Members(value) {
+			if slices.Contains(textMembers, name) {
+				f.add(key, anyCount, inner)
+			} else if !slices.Contains(noteMembers, name) {
+				f.add(key, strings.ToLower(name), inner)
+			}
+		}
+	case string(value) != "null":
+		f.report(key, "must be a text, or an object of plural forms")
+		f.entries[key] = nil
+	}
+}
+
+func (f *file) addText(key, form, text string) {
+	if plural := icuPlural.FindStringSubmatch(text); plural != nil && form == anyCount {
+		for _, branch := range icuBranch.FindAllStringSubmatch(plural[1], -1) {
+			f.addText(key, branch[1], strings.ReplaceAll(branch[2], "#", "{count}"))
+		}
+		return
+	}
+	e, seen := f.entries[key]
+	switch {
+	case text == "", seen && e == nil: // an empty text is not translated yet
+		return
+	case !seen:
+		e = entry{}
+	}
+	text = toolPlaceholder.ReplaceAllStringFunc(text, func(s string) string {
+		return strings.ToLower(toolPlaceholder.ReplaceAllString(s, "{$1$2}"))
+	})
+	if e[form] != "" && e[form] != text {
+		f.report(key, "is given twice, and the last is used")
+	}
+	e[form], f.entries[key] = text, e
+}
+
+// finish returns an entry that can be used, or nil.
+func (f *file) finish(key string) entry {
+	e := f.entries[key]
+	text, plain := e[anyCount], len(e) == 1 && e[anyCount] != ""
+	delete(e, anyCount)
+	switch {
+	case e == nil:
+		return nil
+	case text != "" && e["other"] == "":
+		e["other"] = text
+	case text != "" && e["one"] == "": // beside key_plural or key_other
+		e["one"] = text
+	}
+	if rule := e.check(key); rule != "" {
+		f.report(key, rule)
+		return nil
+	}
+	if missing := f.missingForms(e); !plain && len(builtIn().languages["en"][key]) > 1 && missing != nil {
+		f.report(key, "lacks plural forms of its language: "+strings.Join(missing, ", "))
+	}
+	return e
+}
+
+// missingForms ignores the forms of zero, fractions and millions, which no digest has.
+func (f *file) missingForms(e entry) (missing []string) {
+	for n := 1; n <= 200; n++ {
+		if name := form(f.language, n, 0, 0); e[name] == "" && !slices.Contains(missing, name) {
+			missing = append(missing, name)
+		}
+	}
+	return missing
+}
