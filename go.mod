@@ -31,13 +31,6 @@ require (
 	golang.org/x/text v0.43.0
 )
 
-// templates: amounts and the names of months in each language.
-require (
-	github.com/bep/golocales v0.4.0
-	github.com/bojanz/currency v1.5.1
-	github.com/goodsign/monday v1.0.2
-)
-
 // notifyq: terminal detection.
 require golang.org/x/term v0.47.0
 
@@ -92,7 +85,6 @@ require (
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/cenkalti/backoff/v4 v4.3.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
-	github.com/cockroachdb/apd/v3 v3.2.3 // indirect
 	github.com/containerd/errdefs v1.0.0 // indirect
 	github.com/containerd/errdefs/pkg v0.3.0 // indirect
 	github.com/containerd/log v0.1.0 // indirect

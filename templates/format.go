@@ -1,34 +1,38 @@
 package templates
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"math/big"
-	"regexp"
 	"slices"
 	"strings"
 	"text/template"
-	"time"
 
-	"github.com/bep/golocales"
-	"github.com/bojanz/currency"
-	"github.com/goodsign/monday"
 	"golang.org/x/text/language"
 	"golang.org/x/text/unicode/norm"
 
+	"github.com/notifyq/notifyq/internal/base/cldr"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
-// formats formats values in the language of one file. language is "" for English. gsm is true for an SMS file.
+const (
+	maxDigits = 39
+	maxPlaces = 30
+	// maxPricePlaces keeps a price for each unit, such as 0.0025, and hides the rounding errors of floating point.
+	maxPricePlaces = 6
+)
+
+// formats formats values in the language of one file.
 type formats struct {
-	language string
-	gsm      bool
+	language string // "" for English
+	gsm      bool   // the file is for SMS
+	reader   string // the job's locale; only dates know it
+	clarify  cldr.Clarification
 }
 
 func (f formats) functions() template.FuncMap {
-	return template.FuncMap{"number": f.number, "money": f.money, "plural": f.plural}
+	return template.FuncMap{"number": f.number, "money": f.money, "moneyMajor": f.moneyMajor, "plural": f.plural}
 }
 
 func (f formats) tag() language.Tag {
@@ -43,55 +47,95 @@ func (f formats) english() bool { return strings.HasPrefix(f.tag().String()+"-",
 // number takes a value, or places and a value.
 func (f formats) number(args ...any) (string, error) {
 	const rule = problem("needs a number, optionally after 0 to 30 places")
-	if len(args) == 0 || len(args) > 2 || numeric(args[len(args)-1]) == nil {
+	if len(args) == 0 || len(args) > 2 {
 		return "", rule
 	}
-	n := numeric(args[len(args)-1])
+	n := number(args[len(args)-1])
+	if n == nil {
+		return "", rule
+	}
 	places, _ := n.FloatPrec()
-	places, ok := min(places, 30), true
+	places = min(places, maxPlaces)
 	if len(args) == 2 {
-		places, ok = args[0].(int)
+		given := number(args[0])
+		if given == nil || !given.IsInt() || given.Sign() < 0 || given.Cmp(big.NewRat(maxPlaces, 1)) > 0 {
+			return "", rule
+		}
+		places = int(given.Num().Int64())
 	}
-	if !ok || places < 0 || places > 30 {
-		return "", rule
-	}
-	s, err := f.amount(n, places, "USD", currency.DisplayNone)
-	return strings.Trim(s, "\u00a0\u200f"), err // what the pattern puts around the symbol
+	return f.spell(cldr.For(f.tag()).Number(n, places)), checkDigits(n, places)
 }
+
+func checkDigits(n *big.Rat, places int) error {
+	if len(new(big.Int).Quo(new(big.Int).Abs(n.Num()), n.Denom()).String())+places > maxDigits {
+		return problem("needs a number of at most 39 digits")
+	}
+	return nil
+}
+
+const (
+	errCurrency    = problem("needs a current ISO 4217 currency code, such as EUR")
+	minorUnitsRule = "needs a whole number of minor units, such as cents; for major units, such as 19.99, use moneyMajor"
+)
 
 // money takes an amount in ISO 4217's minor units.
 func (f formats) money(code string, value any) (string, error) {
-	code, n := strings.ToUpper(code), numeric(value)
-	digits, ok := currency.GetDigits(code)
-	if !ok {
-		return "", problem("needs a current ISO 4217 currency code, such as EUR")
-	} else if n == nil || !n.IsInt() {
-		return "", problem("needs a whole number of minor units, such as cents")
+	code = strings.ToUpper(code)
+	digits, known := cldr.MinorDigits(code)
+	if !known {
+		return "", errCurrency
 	}
-	n.Quo(n, numeric(fmt.Sprint("1e", digits)))
-	if symbol, _ := currency.GetSymbol(code, currency.NewLocale(f.tag().String())); f.gsm && !size.IsGSM(symbol) {
-		return f.amount(n, int(digits), code, currency.DisplayCode)
+	n := number(value)
+	if n == nil || !n.IsInt() {
+		return "", problem(minorUnitsRule)
 	}
-	return f.amount(n, int(digits), code, currency.DisplaySymbol)
+	n.Quo(n, number(fmt.Sprint("1e", digits)))
+	return unitsNote(value) + f.amount(n, digits, code), checkDigits(n, digits)
 }
 
-// numeric also accepts a string, which is how many programs encode money.
-func numeric(value any) *big.Rat {
-	if s, ok := value.(string); ok {
-		value = json.Number(s)
+// unitsNote reports a whole number that was written with decimals, and so is probably in major units. Some encoders write every
+// number that way, but none quotes it.
+func unitsNote(value any) string {
+	switch value := value.(type) {
+	case string:
+		if strings.Contains(value, ".") {
+			return note{text: minorUnitsRule, refused: true}.String()
+		}
+	case json.Number:
+		if strings.Contains(string(value), ".") {
+			return note{text: "read a number with a decimal point as minor units, such as cents; for major units, use moneyMajor"}.String()
+		}
 	}
-	return number(value)
+	return ""
 }
 
-func (f formats) amount(n *big.Rat, places int, code string, display currency.Display) (string, error) {
-	s := n.FloatString(places)
-	a, err := currency.NewAmount(s, code)
-	if err != nil || len(strings.Replace(strings.TrimPrefix(s, "-"), ".", "", 1)) > 39 { // the library's precision
-		return "", problem("needs a number of at most 39 digits")
+// moneyMajor takes an amount in major units, such as dollars. It shows more decimals than the currency has if the amount needs them.
+func (f formats) moneyMajor(code string, value any) (string, error) {
+	code = strings.ToUpper(code)
+	digits, known := cldr.MinorDigits(code)
+	if !known {
+		return "", errCurrency
 	}
-	formatter := currency.NewFormatter(currency.NewLocale(f.tag().String()))
-	formatter.MinDigits, formatter.MaxDigits, formatter.CurrencyDisplay = uint8(places), uint8(places), display
-	return f.spell(formatter.Format(a)), nil
+	n := number(value)
+	if n == nil {
+		return "", problem("needs a number, such as 19.99")
+	}
+	n.SetString(n.FloatString(maxPricePlaces))
+	places, _ := n.FloatPrec()
+	places = max(places, digits)
+	return f.amount(n, places, code), checkDigits(n, places)
+}
+
+func (f formats) amount(n *big.Rat, places int, code string) string {
+	l := cldr.For(f.tag())
+	symbol := l.Symbol(code)
+	if code == f.clarify.Code {
+		symbol = f.clarify.Symbol
+	}
+	if f.gsm && !size.IsGSM(symbol) {
+		symbol = code
+	}
+	return f.spell(l.Amount(n, places, code, symbol))
 }
 
 var gsmSubstitutes = strings.NewReplacer("−", "-", "’", "'", "ł", "l", "ı", "i")
@@ -131,42 +175,4 @@ func (f formats) plural(count any, first string, rest ...string) (string, error)
 		return first, nil
 	}
 	return given[len(given)-1], nil
-}
-
-var (
-	// dateName also matches words such as "Monat", which package time leaves alone.
-	dateName = regexp.MustCompile(`January|Monday|(Jan|Mon)[a-z]?`)
-	// machineLayouts begin the layouts that programs read, which expect English.
-	machineLayouts = []string{time.ANSIC, time.UnixDate, time.Stamp, time.RubyDate, time.RFC822, time.RFC822Z, time.RFC850, "Mon, 02 Jan 2006 15:04:05 "}
-	// nominatives are the languages in which a month has another form without a day. Package golocales lacks that form.
-	nominatives = []string{"ca_ES", "cs_CZ", "el_GR", "fi_FI", "hr_HR", "lt_LT", "pl_PL", "ru_RU", "sk_SK", "uk_UA"}
-)
-
-// date is t.Format with the names of months and weekdays in the file's language.
-func (f formats) date(t time.Time, layout string) string {
-	var names golocales.Translator
-	for tag := f.tag(); names == nil && !tag.IsRoot() && !f.english(); tag = tag.Parent() {
-		names = golocales.New(tag.String())
-	}
-	if names == nil || slices.ContainsFunc(machineLayouts, func(l string) bool { return strings.HasPrefix(layout, l) }) {
-		return t.Format(layout)
-	}
-	month, weekday := names.MonthsWide()[t.Month()-1], names.WeekdaysWide()[t.Weekday()]
-	if i := locale.Nearest(f.language, nominatives); i >= 0 && !strings.Contains(strings.ReplaceAll(layout, "2006", ""), "2") {
-		month = monday.Format(t, "January", monday.Locale(nominatives[i]))
-		if nominatives[i] != "el_GR" { // only Greek capitalizes months
-			month = strings.ToLower(month)
-		}
-	}
-	translated := map[string]string{
-		"January": month, "Jan": cmp.Or(names.MonthsAbbreviated()[t.Month()-1], month),
-		"Monday": weekday, "Mon": cmp.Or(names.WeekdaysAbbreviated()[t.Weekday()], weekday),
-	}
-	s, end := "", 0
-	for _, m := range dateName.FindAllStringIndex(layout, -1) {
-		if name := translated[layout[m[0]:m[1]]]; name != "" {
-			s, end = s+t.Format(layout[end:m[0]])+f.spell(name), m[1]
-		}
-	}
-	return s + t.Format(layout[end:])
 }

@@ -38,7 +38,9 @@ func (f *file) functions(own map[string]any) template.FuncMap {
 	return funcs
 }
 
-func (f *file) formats() formats { return formats{language: f.language, gsm: f.limits == size.SMS} }
+func (f *file) formats() formats {
+	return formats{language: f.language, gsm: f.limits == size.SMS, clarify: f.clarify}
+}
 
 func checkFunctions(own map[string]any) (err error) {
 	defer func() {
@@ -76,10 +78,9 @@ func linebreaks(value any) any {
 // numeral limits the size of a number, because big.Rat expands the exponent.
 var numeral = lazyregexp.New(`^-?\d{1,400}(\.\d{1,400})?([eE][-+]?\d{1,3})?$`)
 
-// number returns nil unless value is a number.
+// number reads a number for every function, or returns nil. It accepts a string, which is how many programs encode counts and money.
 func number(value any) *big.Rat {
-	_, ok := value.(json.Number)
-	if v := reflect.ValueOf(value); !ok && !v.CanInt() && !v.CanUint() && !v.CanFloat() {
+	if v := reflect.ValueOf(value); v.Kind() != reflect.String && !v.CanInt() && !v.CanUint() && !v.CanFloat() {
 		return nil
 	}
 	s := fmt.Sprint(value)
@@ -90,17 +91,21 @@ func number(value any) *big.Rat {
 	return n
 }
 
-// compare orders two numbers or two strings.
+// compare orders two strings as text, so that "007" is not "7". Otherwise it needs two numbers.
 func compare(a, b any) (order int, ok bool) {
-	x, y := number(a), number(b)
-	if x != nil && y != nil {
-		return x.Cmp(y), true
+	if isText(a) && isText(b) {
+		return strings.Compare(reflect.ValueOf(a).String(), reflect.ValueOf(b).String()), true
 	}
-	v, w := reflect.ValueOf(a), reflect.ValueOf(b)
-	if x != nil || y != nil || v.Kind() != reflect.String || w.Kind() != reflect.String {
+	x, y := number(a), number(b)
+	if x == nil || y == nil {
 		return 0, false
 	}
-	return strings.Compare(v.String(), w.String()), true
+	return x.Cmp(y), true
+}
+
+func isText(value any) bool {
+	_, isNumber := value.(json.Number)
+	return !isNumber && reflect.ValueOf(value).Kind() == reflect.String
 }
 
 func equal(a, b any) bool {
@@ -118,13 +123,9 @@ func ordered(accepted ...int) func(a, b any) (bool, error) {
 	}
 }
 
-// decimal also accepts a string, which is how many programs encode money.
 func decimal(places int, value any) (json.Number, error) {
-	if s, ok := value.(string); ok {
-		value = json.Number(s)
-	}
 	n := number(value)
-	if n == nil || places < 0 || places > 30 {
+	if n == nil || places < 0 || places > maxPlaces {
 		return "", problem("needs 0 to 30 places and a number")
 	}
 	return json.Number(n.FloatString(places)), nil

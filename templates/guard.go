@@ -15,7 +15,7 @@ import (
 )
 
 // guards are the functions whose calls guard adds to a template. Their first argument describes the call's place, for errors.
-var guards = template.FuncMap{"_mark": mark, "_present": present, "_list": list, "_printable": printable, "_optional": optional}
+var guards = template.FuncMap{"_mark": mark, "_present": present, "_list": list, "_printable": printable, "_optional": optional, "_noted": noted}
 
 // guard sends every printed value through a function, as html/template does, so that an author cannot forget to escape one. It
 // also lets conditions read variables that are missing.
@@ -66,6 +66,9 @@ func spaceOf(pipe *parse.PipeNode) string {
 func guardAction(part string, pipe *parse.PipeNode) {
 	source, last := sourceOf(pipe.Cmds[0]), functionOf(pipe, len(pipe.Cmds)-1)
 	guardPipe(pipe, false)
+	if last == "money" && len(pipe.Decl) == 0 { // guardPipe has added a call of noted
+		pipe.Cmds[len(pipe.Cmds)-1].Args[2].(*parse.BoolNode).True = true
+	}
 	switch {
 	case len(pipe.Decl) > 0: // an assignment prints nothing
 	case part != "html":
@@ -99,6 +102,9 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 			default:
 				command.Args[k] = guardArgument(arg, onlyTests(function, k == count-1, tested))
 			}
+		}
+		if function == "money" {
+			pipe.Cmds = slices.Insert(pipe.Cmds, i+1, call("_noted", source, &parse.BoolNode{NodeType: parse.NodeBool, Pos: command.Pos}))
 		}
 		if prints && i > 0 {
 			pipe.Cmds = slices.Insert(pipe.Cmds, i, call("_printable", source))

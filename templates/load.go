@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/cldr"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
@@ -67,6 +68,9 @@ type file struct {
 	wrapsText bool
 	// wasText is true if version 0.4.0 sent the part "html" as text, and so accepted jobs without the layout's variables.
 	wasText bool
+
+	clarify  cldr.Clarification
+	variants *variants // nil unless it prints money
 }
 
 type executor interface {
@@ -248,7 +252,7 @@ func (l *library) find(name string, channel notifyq.Channel, wanted string) (*fi
 	for stem := normalize(string(channel)); stem != ""; stem = strings.TrimSuffix(stem, cmp.Or(path.Ext(stem), stem)) {
 		key := name + "/" + stem
 		if f := l.files[l.nearest(key, wanted, l.files[key] != nil)]; f != nil {
-			return f, nil
+			return f.forReader(wanted)
 		}
 	}
 	if !l.names[name] {
@@ -290,10 +294,7 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 
 func (l *library) compileParts(name, key string, own, shared trees) (f *file, err error) {
 	base := baseOf(path.Base(name))
-	f = &file{
-		path: name, language: l.locale, mail: own["subject"] != nil, push: base == "push",
-		parts: map[string]executor{}, bare: map[string]executor{},
-	}
+	f = &file{path: name, language: l.locale, mail: own["subject"] != nil, push: base == "push"}
 	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
 		f.language = ending
 	}
@@ -301,33 +302,48 @@ func (l *library) compileParts(name, key string, own, shared trees) (f *file, er
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	f.limits, f.wrapsText = declaredLimits(base, f.markup, own), f.mail && shared["text"] != nil
-	all, funcs := trees{}, f.functions(l.funcs)
+	all := trees{}
 	maps.Copy(all, shared)
 	maps.Copy(all, own)
 	if err := checkCalls(own, all, shared); err != nil {
 		return nil, err
 	}
 	f.setVersion(own, shared, all)
+	build := func(f *file) error { return l.buildParts(f, own, shared, all) }
+	if printsMoney(all) {
+		f.variants = &variants{build: build}
+	}
+	if err := build(f); err != nil {
+		return nil, err
+	}
+	if len(f.parts) == 0 {
+		return nil, fmt.Errorf("%s: must define one of %s", name, strings.Join(partNames, ", "))
+	}
+	return f, nil
+}
+
+// buildParts sets f.parts and f.bare.
+func (l *library) buildParts(f *file, own, shared, all trees) (err error) {
+	funcs := f.functions(l.funcs)
+	f.parts = map[string]executor{}
+	f.bare = map[string]executor{}
 	for _, part := range partNames {
 		if own[part] == nil {
 			continue
 		}
 		if f.bare[part], err = l.build(part, all, funcs); err != nil {
-			return nil, err
+			return err
 		}
 		f.parts[part] = f.bare[part]
 		if f.mail && shared[part] != nil {
 			wrapped := maps.Clone(all)
 			wrapped[part], wrapped["content"] = shared[part], own[part]
 			if f.parts[part], err = l.build(part, wrapped, funcs); err != nil {
-				return nil, err
+				return err
 			}
 		}
 	}
-	if len(f.parts) == 0 {
-		return nil, fmt.Errorf("%s: must define one of %s", name, strings.Join(partNames, ", "))
-	}
-	return f, nil
+	return nil
 }
 
 // declaredLimits returns the limits that a file names or implies, or "".
@@ -467,4 +483,29 @@ func branchOf(node parse.Node) parse.BranchNode {
 		return node.BranchNode
 	}
 	return parse.BranchNode{}
+}
+
+// pipeOf returns a statement's pipeline, or nil.
+func pipeOf(node parse.Node) *parse.PipeNode {
+	switch node := node.(type) {
+	case *parse.ActionNode:
+		return node.Pipe
+	case *parse.TemplateNode:
+		return node.Pipe
+	}
+	return branchOf(node).Pipe
+}
+
+// eachCommand visits the commands of a pipeline, and those in parentheses.
+func eachCommand(pipe *parse.PipeNode, visit func(*parse.CommandNode)) {
+	if pipe == nil {
+		return
+	}
+	for _, command := range pipe.Cmds {
+		visit(command)
+		for _, arg := range command.Args {
+			inner, _ := arg.(*parse.PipeNode)
+			eachCommand(inner, visit)
+		}
+	}
 }

@@ -167,10 +167,14 @@ func (v *view) TextFromHTML() (string, error) {
 }
 
 func (j *job) find(name string, channel notifyq.Channel, wanted string) (*file, error) {
-	if j.untranslated {
-		wanted = ""
+	if !j.untranslated {
+		return j.library.find(name, channel, wanted)
 	}
-	return j.library.find(name, channel, wanted)
+	f, err := j.library.find(name, channel, "")
+	if err != nil {
+		return nil, err
+	}
+	return f.forReader(wanted)
 }
 
 func (j *job) single(m templated, scheduledAt time.Time) (members, error) {

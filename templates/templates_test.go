@@ -119,7 +119,7 @@ func TestFunctionsAndExactNumbers(t *testing.T) {
 	for source, want := range map[string]string{
 		`{{.Data.big}} {{.Data.id}} {{.Data.price}}`:                                     "123456789012345678901234567890 9007199254740993 19.90",
 		`{{gt .Data.price 9}} {{eq .Data.price 19.9}} {{lt .Data.id 9007199254740994}}`:  "true true true",
-		`{{eq .Data.s "a" "Grüße"}} {{ne .Data.zero "0"}} {{not .Data.zero}}`:            "true true true",
+		`{{eq .Data.s "a" "Grüße"}} {{eq .Data.zero "0"}} {{not .Data.zero}}`:            "true true true",
 		`{{decimal 2 .Data.zero}} {{decimal 1 "2.25"}} {{plural .Data.zero "a" "b"}}`:    "0.00 2.3 b",
 		`{{.Date "Jan 2 15:04" .Data.at}}, {{.Date "Jan 2" .Data.day}}`:                  "Feb 1 08:30, Jan 31",
 		`{{truncate 4 .Data.s}} {{or (index .Data "x") "none"}} {{range 2}}{{.}}{{end}}`: "G... none 01",
