@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"iter"
 	"reflect"
 	"regexp"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/suggest"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -292,20 +292,16 @@ const timeRule = "must be an RFC 3339 timestamp with an offset, such as 2030-01-
 
 // timeForm matches RFC 3339 and unambiguous ISO 8601 variants: a space for the T, lowercase, a decimal comma, no
 // seconds, an offset without colon or minutes, and UTC. Unlike time.Parse, it rejects one-digit hours and offsets like
-// 99:80.
+// 99:80. It is narrower than timing.Parse, because the SQL functions must accept the same requests.
 var timeForm = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d)(:\d\d(?:[.,]\d{1,9})?)? ?` +
 	`(?:Z|z|UTC|([+-](?:[01]\d|2[0-3])):?([0-5]\d)?)$`)
 
 // parseTime rejects the zero time, which means "not set".
 func parseTime(text string) (time.Time, bool) {
-	parts := timeForm.FindStringSubmatch(strings.TrimSpace(text))
-	if parts == nil {
+	text = strings.TrimSpace(text)
+	t, ok := timing.Parse(text)
+	if !ok || !timeForm.MatchString(text) {
 		return time.Time{}, false
 	}
-	offset := "Z"
-	if parts[4] != "" {
-		offset = parts[4] + ":" + cmp.Or(parts[5], "00")
-	}
-	t, err := time.Parse(time.RFC3339Nano, parts[1]+"T"+parts[2]+cmp.Or(parts[3], ":00")+offset)
-	return t, err == nil && !t.IsZero()
+	return t, !t.IsZero()
 }

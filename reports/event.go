@@ -18,6 +18,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -69,13 +70,10 @@ func eventTime(text string) time.Time {
 	return zonedTime(text + "Z")
 }
 
-// zonedTime parses RFC 3339 and its common variations. It returns the zero time for other text and for times before 1970.
+// zonedTime parses a time with an offset. It returns the zero time for other text and for times before 1970.
 func zonedTime(text string) time.Time {
-	text = strings.Replace(strings.ToUpper(text), "T", " ", 1)
-	for _, zone := range []string{"Z07:00", "Z0700", " Z0700", "Z07"} {
-		if t, err := time.Parse(time.DateTime+zone, text); err == nil && t.Unix() >= 0 {
-			return t.UTC()
-		}
+	if t, ok := timing.Parse(text); ok && t.Unix() >= 0 {
+		return t.UTC()
 	}
 	return time.Time{}
 }

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 var (
@@ -42,6 +44,9 @@ func parseTime(text string) (t time.Time, ok bool) {
 	}
 	if t = parseTimestamp(text); !t.IsZero() {
 		return t, true
+	}
+	if zoned, ok := timing.Parse(text); ok && !zoned.IsZero() {
+		return zoned.UTC(), true
 	}
 	text = strings.TrimSuffix(strings.TrimSuffix(text, " UTC"), " GMT")
 	if slash := strings.IndexByte(text, '/'); slash != 1 && slash != 2 {

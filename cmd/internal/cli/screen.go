@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -298,7 +299,7 @@ func (s *screen) moment(name string, given api.TimeText) (api.TimeText, error) {
 	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
 		return api.TimeText(s.now().Add(-ago).UTC().Format(time.RFC3339)), nil
 	}
-	if t, err := time.Parse(time.RFC3339, text); err == nil {
+	if t, ok := timing.Parse(text); ok {
 		return api.TimeText(t.UTC().Format(time.RFC3339Nano)), nil
 	}
 	return "", usageError("%s must be a duration such as 90m, 2h or 7d, or a time such as 2026-01-02T03:00:00Z", name)

@@ -1,0 +1,120 @@
+package timing
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+)
+
+// maxTextBytes leaves room for the zone's name that JavaScript appends in the user's language.
+const maxTextBytes = 200
+
+// The parts of the forms, which match text in upper case with single spaces.
+const (
+	weekdayPart = `(?:(?P<weekday>[A-Z]{3,9}),? )?`
+	yearPart    = `(?P<year>\d{4})`
+	monthPart   = `(?P<month>[A-Z]{3,9})`
+	dayPart     = `(?P<day>\d\d?)`
+	clockPart   = `(?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?(?: ?(?P<half>[AP]M))?`
+	// An abbreviation such as CST has several meanings, so it may only accompany an offset.
+	zonePart = ` ?(?:Z|UTC?|GMT|(?:UTC|GMT)(?P<offset>[+-]\d(?::\d\d)?)|` +
+		`(?:UTC|GMT|[A-Z]{3,5} )?(?P<offset>[+-]\d\d(?::?\d\d|:\d\d:\d\d)?)(?: [A-Z]{3,5}| [+-]\d\d(?:\d\d)?)?)`
+	// notePart is the zone's name as in Java or JavaScript, or the monotonic clock of Go.
+	notePart = `(?:(?: ?\[[^\[\]]+\])+| \(.+\)| M=[+-][\d.]+)?`
+	timePart = clockPart + zonePart + notePart
+)
+
+var forms = []lazyregexp.Regexp{
+	lazyregexp.New(`^` + yearPart + `[-/](?P<month>\d\d?)[-/]` + dayPart + `(?:[T ]` + timePart + `)?$`),
+	lazyregexp.New(`^` + yearPart + `(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d)` +
+		`(?:(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?` + zonePart + `$`),
+	lazyregexp.New(`^` + weekdayPart + `(?:` + dayPart + `[-/ ]` + monthPart + `[-/ ]|` + monthPart + ` ` + dayPart + `,? )` + yearPart +
+		`(?:(?:,? | AT |:)` + timePart + `)?$`),
+	lazyregexp.New(`^` + weekdayPart + monthPart + ` ` + dayPart + ` ` + clockPart + `(?:` + zonePart + ` ` + yearPart + `|` +
+		` ` + yearPart + zonePart + `)$`),
+}
+
+// Parse reads a time as common programs print it, if it has only one meaning. The result has the text's own offset, and never
+// depends on the machine's zone.
+func Parse(text string) (time.Time, bool) {
+	t, hasClock, ok := ParseDateOrTime(text)
+	return t, ok && hasClock
+}
+
+// ParseDateOrTime is like [Parse], but also accepts a date without a time, as midnight in UTC.
+func ParseDateOrTime(text string) (t time.Time, hasClock, ok bool) {
+	if len(text) > maxTextBytes {
+		return time.Time{}, false, false
+	}
+	text = strings.Join(strings.Fields(strings.ToUpper(text)), " ")
+	for _, form := range forms {
+		found := form().FindStringSubmatch(text)
+		if found == nil {
+			continue
+		}
+		parts := make(timeParts, 16)
+		for i, name := range form().SubexpNames() {
+			if found[i] != "" {
+				parts[name] = found[i]
+			}
+		}
+		if t, ok = parts.time(); ok {
+			return t, parts["hour"] != "", true
+		}
+	}
+	return time.Time{}, false, false
+}
+
+// timeParts has the groups of a form by name.
+type timeParts map[string]string
+
+func (p timeParts) time() (time.Time, bool) {
+	month, hour := time.Month(number(p["month"])), number(p["hour"])
+	for m := time.January; month == 0 && m <= time.December; m++ {
+		if abbreviates(p["month"], m.String()) {
+			month = m
+		}
+	}
+	if half := p["half"]; half != "" {
+		if hour < 1 || hour > 12 {
+			return time.Time{}, false
+		}
+		if hour %= 12; half == "PM" {
+			hour += 12
+		}
+	}
+	zone, ok := fixedZone(p["offset"])
+	day, minute, second := number(p["day"]), number(p["minute"]), number(p["second"])
+	t := time.Date(number(p["year"]), month, day, hour, minute, second, number((p["fraction"] + "000000000")[:9]), zone)
+	// time.Date turns 30 February into a day in March.
+	exists := slices.Equal([]int{int(t.Month()), t.Day(), t.Hour(), t.Minute(), t.Second()}, []int{int(month), day, hour, minute, second})
+	return t, ok && exists && (p["weekday"] == "" || abbreviates(p["weekday"], t.Weekday().String()))
+}
+
+func abbreviates(word, name string) bool { return strings.HasPrefix(strings.ToUpper(name), word) }
+
+// fixedZone returns a zone without a name, for which the layout MST prints the offset. It accepts the same range as time.Parse.
+func fixedZone(offset string) (*time.Location, bool) {
+	offset = cmp.Or(offset, "+00")
+	digits := strings.ReplaceAll(offset[1:], ":", "")
+	digits = strings.Repeat("0", len(digits)%2) + digits + "0000"
+	hours, minutes, seconds := number(digits[:2]), number(digits[2:4]), number(digits[4:6])
+	total := hours*3600 + minutes*60 + seconds
+	if total == 0 {
+		return time.UTC, true
+	}
+	if offset[0] == '-' {
+		total = -total
+	}
+	return time.FixedZone("", total), hours <= 24 && minutes <= 60 && seconds < 60
+}
+
+// number returns 0 for a part that is absent or is a name.
+func number(digits string) int {
+	n, _ := strconv.Atoi(digits)
+	return n
+}
