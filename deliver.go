@@ -41,7 +41,7 @@ import (
 // prepare calls the Prepare hook.
 func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	given := deliveryOf(j)
-	d, warnings := given, new(content.Warnings)
+	d, warnings := given, &content.Warnings{PolicyZone: j.PolicyZone()}
 	items, err := digestItems(j.Claimed)
 	if err == nil {
 		d.DigestKey, d.Items = j.DigestKey, slices.Clone(items)

@@ -123,7 +123,7 @@ type Notification struct {
 	Replace bool
 	// Category selects a stored policy, such as "marketing". It has the syntax of a channel name.
 	Category string
-	// TimeZone is the recipient's IANA time zone, for the category's quiet hours.
+	// TimeZone is the recipient's IANA time zone, for the category's quiet hours and the times in a template.
 	TimeZone string
 	// Sensitive keeps the payload from being revealed or archived, and erases it when the job ends. The job cannot be
 	// redriven, and error messages from its provider and from Prepare are not stored.

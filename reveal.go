@@ -133,7 +133,7 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 	if j.Status == StatusSent {
 		r.note("It is unknown whether a template has changed since this message was sent. An earlier release sent it, or only a delivery report confirmed it.")
 	}
-	assumed := &store.Rendering{TimeZone: j.TimeZone}
+	assumed := &store.Rendering{TimeZone: j.TimeZone, PolicyZone: new("")}
 	if known != nil {
 		assumed.Omitted = known.Omitted
 	} else if j.User != "" && j.DigestSize > 0 {
@@ -146,6 +146,7 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 	if p = cmp.Or(p, new(category.Policy)); err != nil || p.Err != nil {
 		r.note("The category's policy could not be read, so an unsubscribe link may be missing.")
 	}
+	assumed.PolicyZone = &p.TimeZone
 	if assumed.Essential = p.Essential; p.Unsubscribe {
 		assumed.LinkBytes = len(shownLink)
 	}
@@ -164,6 +165,7 @@ func (r *Revealed) render(set *sample.Source, state store.RenderState) error {
 		job := &sample.Job{
 			Channel: string(j.Channel), User: j.User, Category: j.Category, TimeZone: was.TimeZone, Link: link, Essential: was.Essential,
 			FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)), Payload: payload, IsDigest: j.DigestSize > 0, DigestKey: j.Digest.Key,
+			PolicyZone: *cmp.Or(was.PolicyZone, new("UTC")),
 			Unread: func() (int, error) {
 				if state.Unread == nil {
 					r.note("The number of unread items was not recorded, and is shown as 1.")
@@ -174,7 +176,7 @@ func (r *Revealed) render(set *sample.Source, state store.RenderState) error {
 		}
 		payload, version, err = sample.Display(set, job)
 		if job.UsedZone && j.User != "" && was.Version == "" {
-			r.note("Times are shown in " + cmp.Or(was.TimeZone, "UTC") + ", which may not be the user's time zone.")
+			r.note("Times are shown in " + cmp.Or(was.TimeZone, job.PolicyZone, "UTC or with their own offset") + ", which may not be the user's time zone.")
 		}
 	}
 	if err == nil {
@@ -254,7 +256,7 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *conte
 		return ""
 	}
 	r := store.Rendering{
-		Version: version, TimeZone: d.TimeZone, LinkBytes: len(d.UnsubscribeURL), Essential: d.Essential,
+		Version: version, TimeZone: d.TimeZone, PolicyZone: notes.UsedPolicyZone(), LinkBytes: len(d.UnsubscribeURL), Essential: d.Essential,
 		Checksum: new(checksum(withShownLink(d.Payload, d.UnsubscribeURL))),
 	}
 	if len(d.Items) == len(items) {

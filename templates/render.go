@@ -60,7 +60,8 @@ type job struct {
 	untranslated bool // it is rendered in the default language
 	probing      bool // a digest is rendered only to find errors, so it is not shortened
 
-	unread func() (int, error) // nil at scheduling
+	unread     func() (int, error) // nil at scheduling
+	policyZone func() string       // nil if the policy is unknown
 
 	language string // of a digest's own words
 
@@ -101,7 +102,7 @@ type view struct {
 }
 
 func (j *job) view(m templated, scheduledAt time.Time) *view {
-	v := &view{Template: m.name, Locale: cmp.Or(m.locale, j.locale), ScheduledAt: scheduledAt, job: j, user: m.user}
+	v := &view{Template: m.name, Locale: cmp.Or(m.locale, j.locale), ScheduledAt: scheduledAt.UTC(), job: j, user: m.user}
 	writable := len(j.funcs) > 0 // the application's functions may modify their arguments
 	if v.Data = m.variables(writable); !writable {
 		v.shared = m.shared

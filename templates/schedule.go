@@ -25,7 +25,7 @@ type checked struct {
 }
 
 // check renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
-func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
+func (l *library) check(n notifyq.Notification, m templated, policyZone string) (checked, error) {
 	f, err := l.find(m.name, n.Channel, m.locale)
 	if err != nil {
 		return checked{}, err
@@ -33,6 +33,7 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
 	key := cacheKey{tenant: n.Tenant, file: f, locale: m.locale, data: m.dataHash(), minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
+	key.policyZone = policyZone
 	if f.limits != unlimited { // kept members count towards the limits, but each browser has its own subscription
 		key.kept = string(m.kept.with(members{"subscription": strconv.AppendBool(nil, m.kept["subscription"] != nil)}).encode())
 	}
@@ -41,6 +42,7 @@ func (l *library) check(n notifyq.Notification, m templated) (checked, error) {
 		return result, nil
 	}
 	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone, sensitive: n.Sensitive}
+	j.policyZone = func() string { return policyZone }
 	v, item := j.view(m, now), notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
 	try := func() (alone, whole members, err error) {
 		j.known = result.lengths // the search would take most of the caller's transaction
@@ -97,6 +99,7 @@ type cacheKey struct {
 	tenant             string
 	file               *file
 	locale, kept       string
+	policyZone         string
 	data               [sha256.Size]byte
 	minute             int64
 	item, sensitive    bool

@@ -63,7 +63,7 @@ func TestSharingChangesNoUsersMail(t *testing.T) {
 		hold(t, set)
 		render := func(name string, alone bool) string {
 			d := notifyq.Delivery{Channel: "EMAIL", Payload: newsletterFor(name), Sensitive: alone}
-			p, err := set.prepare(&d, nil)
+			p, err := set.prepare(&d, nil, nil)
 			assert.NoError(t, err, page)
 			return fmt.Sprint(string(d.Payload), p.notes)
 		}

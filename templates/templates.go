@@ -90,7 +90,7 @@ func New(cfg Config) (*Set, error) {
 	s.samples = sample.NewSource(s.preview, func() map[string][]string {
 		l, _ := s.current() // while a file is broken, it is the previous version
 		return l.stems
-	}, s.display)
+	}, s.display, s.renderItem)
 	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
 		l, _ := s.current()
 		return l.catalogue, l.locale
@@ -159,7 +159,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 // renderValid returns a payload that check accepts. A lenient job is refused only if it is also invalid with another name and in the
 // default language. Otherwise, it fails alone when it is sent.
 func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) error) (json.RawMessage, error) {
-	rendered, err := s.render(n, true)
+	rendered, err := s.render(n, "", true)
 	if err != nil {
 		return nil, err
 	}
@@ -196,13 +196,18 @@ func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) er
 // a digest if n is an item. Every error is a *notifyq.InvalidError, and contains no variable's value.
 //
 // Results are cached, so a batch of jobs with the same variables is rendered once. Sensitive jobs are not cached.
-func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) { return s.render(n, false) }
+func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) { return s.render(n, "", false) }
+
+func (s *Set) renderItem(i *sample.Item) ([]byte, error) {
+	n := notifyq.Notification{Channel: "INBOX", Tenant: i.Tenant, TimeZone: i.TimeZone, Sensitive: i.Sensitive, Payload: i.Payload}
+	return s.render(n, i.PolicyZone, false)
+}
 
 var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a job without a category never has; " +
 	"set a category, or print the link inside {{with .UnsubscribeURL}}")
 
 // render is Render. For validators, it also refuses a template that prints a link that the job can never have.
-func (s *Set) render(n notifyq.Notification, forValidators bool) (json.RawMessage, error) {
+func (s *Set) render(n notifyq.Notification, policyZone string, forValidators bool) (json.RawMessage, error) {
 	m, isTemplate, err := s.shared.parse(n.Tenant, n.Payload, n.Sensitive)
 	if !isTemplate {
 		return n.Payload, nil
@@ -213,7 +218,7 @@ func (s *Set) render(n notifyq.Notification, forValidators bool) (json.RawMessag
 	l, err := s.current()
 	var result checked
 	if err == nil {
-		result, err = l.check(n, m)
+		result, err = l.check(n, m, policyZone)
 	}
 	rendered := result.rendered.with(m.kept)
 	switch {
@@ -243,7 +248,7 @@ func standIn(kept members) json.RawMessage {
 // Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
 // cannot render a translation, it uses the default language. If that fails too, it logs the reason and returns an error that keeps the job pending without using an attempt.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
-	p, err := s.prepare(d, content.Unread(ctx))
+	p, err := s.prepare(d, content.Unread(ctx), func() string { return content.PolicyZone(ctx) })
 	if p.untranslated != nil && s.shouldLog(p.untranslated.Error()) {
 		s.cfg.Logger.WarnContext(ctx, "template.translation_failed", "jobId", d.Key, "channel", d.Channel, "error", p.untranslated.Error())
 	}
@@ -281,7 +286,7 @@ type prepared struct {
 	untranslated error // why the default language was used
 }
 
-func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error)) (prepared, error) {
+func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error), policyZone func() string) (prepared, error) {
 	var m *templated // nil for a digest
 	var malformed error
 	if !isSummary(d) {
@@ -295,7 +300,7 @@ func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error)) (prepared
 		return prepared{}, err
 	}
 	start := job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
-	start.unread = sync.OnceValues(unread)
+	start.unread, start.policyZone = sync.OnceValues(unread), policyZone
 	j, again := start, start
 	again.untranslated = true
 	if err = j.prepare(d, m); err == nil || again.prepare(d, m) != nil {

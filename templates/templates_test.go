@@ -154,7 +154,7 @@ func TestTimesOfOtherEncoders(t *testing.T) {
 	t.Parallel()
 	set := load(t, "t/sms.tmpl", `{{.Date "15:04" .Data.v}}`)
 	for _, v := range []string{"2030-01-31 08:00:00Z", "2030-01-31T09:00:00+0100", "2030-01-31 09:00:00.123456+01"} {
-		require.JSONEq(t, `{"text":"08:00"}`, send(t, set, notifyq.Delivery{Channel: "SMS", Payload: payload("t", "", `{"v":"`+v+`"}`)}))
+		require.JSONEq(t, `{"text":"08:00"}`, send(t, set, notifyq.Delivery{Channel: "SMS", TimeZone: "UTC", Payload: payload("t", "", `{"v":"`+v+`"}`)}))
 	}
 }
 

@@ -2,34 +2,59 @@ package templates
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
-// Date formats an RFC 3339 time in the recipient's zone, or in UTC. A date without a time is the same in every zone.
+const timeRule = problem("needs a time with an offset, such as 2030-01-31T08:00:00+01:00, or a date such as 2030-01-31")
+
+var (
+	// saysUTC matches a layout that names UTC in its own text. The element Z07:00 and words such as "Zeit" do not count.
+	saysUTC = lazyregexp.New(`(^|[^A-Za-z])(UTC|GMT)($|[^A-Za-z])|(^|[^\pL])Z($|[^\pL0])|\+00:?00`)
+	// hasOffset matches a layout that is true in every zone, such as GMT-0700.
+	hasOffset = lazyregexp.New(`[Z-]07|(UTC|GMT) ?[+-]`)
+)
+
+// Date formats a time in the zone that inZone chooses. A date without a time is the same in every zone.
 func (v *view) Date(layout string, value any) (string, error) {
-	t, ok := value.(time.Time)
-	if !ok {
+	j, f := v.job, v.job.file.formats()
+	t, hasClock := value.(time.Time)
+	if !hasClock {
+		var ok bool
 		s, _ := value.(string)
-		if day, err := time.Parse(time.DateOnly, s); err == nil {
-			return v.job.file.formats().date(day, layout), nil
-		}
-		if t, ok = parseTime(s); !ok {
-			return "", problem("needs a time such as 2030-01-31T08:00:00Z, or a date such as 2030-01-31")
+		if t, hasClock, ok = timing.ParseDateOrTime(s); !ok {
+			return "", timeRule
 		}
 	}
-	v.job.usedZone = true
-	return v.job.file.formats().date(t.In(cmp.Or(timing.Zone(v.job.zone), time.UTC)), layout), nil
+	if hasClock {
+		return f.date(j.inZone(t, layout), layout), nil
+	}
+	printed := f.date(t, layout)
+	if printed != f.date(t.Add(time.Hour), layout) {
+		j.add(note{text: j.file.path + ": .Date printed midnight for a date that has no time of day"})
+	}
+	return printed, nil
 }
 
-// parseTime accepts RFC 3339, and the forms of PostgreSQL and strftime. A time without an offset would be ambiguous.
-func parseTime(s string) (time.Time, bool) {
-	for _, offset := range []string{"Z07:00", "Z0700", "Z07"} {
-		if t, err := time.Parse("2006-01-02T15:04:05"+offset, strings.Replace(s, " ", "T", 1)); err == nil {
-			return t, true
-		}
+// inZone returns t in the job's zone, or else in the policy's, or else with its own offset.
+func (j *job) inZone(t time.Time, layout string) time.Time {
+	j.usedZone = true
+	name, literalUTC := j.zone, saysUTC.MatchString(layout)
+	if name == "" && !literalUTC && j.policyZone != nil {
+		name = j.policyZone()
 	}
-	return time.Time{}, false
+	zone := timing.Zone(name)
+	if zone == nil && name != "" {
+		j.add(note{text: "the time zone is unknown to this worker; install zone data or import time/tzdata"})
+	}
+	if literalUTC || t.Location() == time.Local { // a message must not depend on the worker that renders it
+		zone = cmp.Or(zone, time.UTC)
+	}
+	t = t.In(cmp.Or(zone, t.Location()))
+	if _, offset := t.Zone(); literalUTC && offset != 0 && !hasOffset.MatchString(layout) {
+		j.add(note{text: j.file.path + ": a layout says UTC, but .Date printed the job's own time zone; write MST or Z07:00 instead"})
+	}
+	return t
 }

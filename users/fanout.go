@@ -32,20 +32,21 @@ type fanOut struct {
 	contended   bool        // an earlier attempt ended with errRaced
 	full        []store.Cap // the caps that refused earlier attempts
 
-	now       time.Time // by the database clock
-	category  Category
-	essential bool
-	chosen    map[uuid.UUID]choices // by ref
-	known     map[string]*addressee
-	fresh     []*addressee // those who have not had the notice, in the order of their IDs
-	reused    bool         // somebody had a different notice with the key
-	replaces  bool         // it is the first call of a notice with Replace
-	outdated  bool         // a newer notice has replaced it
-	retracted bool         // stays right until the transaction ends
-	paused    bool         // its group is paused
-	raced     bool         // see errRaced
-	inboxCap  int64
-	payloads  payloads
+	now        time.Time // by the database clock
+	category   Category
+	essential  bool
+	policyZone string                // for inbox items
+	chosen     map[uuid.UUID]choices // by ref
+	known      map[string]*addressee
+	fresh      []*addressee // those who have not had the notice, in the order of their IDs
+	reused     bool         // somebody had a different notice with the key
+	replaces   bool         // it is the first call of a notice with Replace
+	outdated   bool         // a newer notice has replaced it
+	retracted  bool         // stays right until the transaction ends
+	paused     bool         // its group is paused
+	raced      bool         // see errRaced
+	inboxCap   int64
+	payloads   payloads
 
 	expireAfter time.Duration // see loadExpiry
 
@@ -102,7 +103,7 @@ func (f *fanOut) run(ctx context.Context) error {
 
 // expand stores the jobs and inbox items of the users who have not had the notice.
 func (f *fanOut) expand(ctx context.Context) error {
-	f.payloads = payloads{notice: f.n, set: f.c.cfg.Templates, tenant: f.c.tenant, limit: f.c.queue.PayloadLimit}
+	f.payloads = payloads{notice: f.n, set: f.c.cfg.Templates, tenant: f.c.tenant, zone: f.policyZone, limit: f.c.queue.PayloadLimit}
 	if err := f.checkTimes(); err != nil {
 		return err
 	}
@@ -198,6 +199,10 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
                exists (select from @user_notices m where m.tenant = $1 and m.ref = $5::uuid and m.key || '' = any($6::text[])) as retracted,
                coalesce((select c.definition::text from @user_categories c where c.name = $4::text), '') as definition,
                exists (select from @category_policies p where p.category = $4 and ` + isEssentialSQL + `) as essential,
+               coalesce((select p.rules ->> 'timeZone' from @category_policies p
+                          where p.override = any(array[false, true]) and p.tenant = any(array['', $1]) and p.category = $4
+                            and (not p.override or p.tenant = $1)
+                          order by (` + isEssentialSQL + `) is true desc, p.override desc limit 1), '') as policy_zone,
                ` + inboxCapSQL + ` as inbox_cap,
                $7::text <> '' and exists (select from @groups g
                                            where g.tenant = any(array[$1, chr(10)]) and g.name = $7 and g.paused_at is not null) as paused
@@ -230,7 +235,7 @@ func (f *fanOut) load(ctx context.Context) error {
 	var contacts, preferences []string
 	var secret, earlier, hash []byte
 	targets := []any{
-		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.inboxCap, &f.paused,
+		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.policyZone, &f.inboxCap, &f.paused,
 		&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &earlier, &hash, &contacts, &preferences, &row.moved,
 	}
 	ids, marks := slices.Compact(slices.Sorted(slices.Values(f.n.To))), f.n.marks()

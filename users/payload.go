@@ -32,6 +32,7 @@ const (
 type payloads struct {
 	notice *Notice
 	tenant string
+	zone   string                            // of the category's policy
 	limit  func(notifyq.Channel) int         // of a payload's size
 	set    *templates.Set                    // nil for plain payloads
 	share  func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
@@ -322,6 +323,12 @@ func (p *payloads) renderWith(extra []byte, u *User, channel notifyq.Channel, di
 }
 
 func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
+	if channel == Inbox {
+		rendered, err := sample.RenderItem(p.set, &sample.Item{
+			Payload: payload, TimeZone: u.TimeZone, PolicyZone: p.zone, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
+		})
+		return rendered, renamed("Template", err)
+	}
 	rendered, err := p.set.Render(notifyq.Notification{
 		Channel: channel, Payload: payload, TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
 	})

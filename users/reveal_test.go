@@ -113,6 +113,58 @@ func TestRevealShowsWhatWasSentAfterTheUserHasChanged(t *testing.T) {
 	}
 }
 
+func TestTimesUseThePolicysZoneInEveryMessageAndItsReveal(t *testing.T) {
+	t.Parallel()
+	const at = `{{.Date "15:04 MST" .Data.text}}`
+	for name, c := range map[string]struct {
+		user, want       string
+		policy, override *notifyq.Policy
+	}{
+		"user":      {user: "Asia/Tokyo", policy: &notifyq.Policy{TimeZone: "Europe/London"}, want: "17:00 JST"},
+		"policy":    {policy: &notifyq.Policy{TimeZone: "Europe/London"}, want: "09:00 BST"},
+		"override":  {policy: &notifyq.Policy{TimeZone: "Europe/London"}, override: &notifyq.Policy{TimeZone: "Asia/Tokyo"}, want: "17:00 JST"},
+		"essential": {policy: &notifyq.Policy{TimeZone: "Europe/London", Essential: true}, override: &notifyq.Policy{TimeZone: "Asia/Tokyo"}, want: "09:00 BST"},
+		"value":     {policy: &notifyq.Policy{}, want: "10:00 +0200"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newRevealApp(t, users.Via{Channel: sms}, users.Via{Channel: email, Digest: time.Minute})
+			a.deploy(map[string]string{
+				"news/sms.tmpl": at, "news/inbox.tmpl": `{{define "title"}}` + at + `{{end}}`, "news/email.tmpl": `{{define "subject"}}Hi{{end}}` + at,
+			})
+			acme := a.tenant("acme")
+			if c.override != nil {
+				require.NoError(t, acme.queue.Policies().Set(t.Context(), "news", *c.override, op))
+			}
+			require.NoError(t, a.queue.Policies().Set(t.Context(), "news", *c.policy, op))
+			u := person("bob", "bob@example.com", "+15550100002")
+			u.TimeZone = c.user
+			acme.put(u)
+			acme.notify(news("2030-07-01T10:00:00+02:00", "bob"))
+			acme.notify(news("2030-07-01T10:00+02:00", "bob"))
+			a.run(0)
+			a.run(2 * time.Minute)
+			require.Equal(t, 2, a.count("user_notices n where n::text like '%"+c.want+"%'"))
+
+			require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{TimeZone: "America/Lima"}, op))
+			sent := a.provider.Deliveries()
+			require.GreaterOrEqual(t, len(sent), 3)
+			for _, d := range sent {
+				require.Contains(t, string(d.Payload), c.want)
+				require.Equal(t, c.user, d.TimeZone)
+				shown, notes := a.reveal(d.Key)
+				require.Equal(t, string(d.Payload), string(shown.Message))
+				require.Empty(t, notes)
+			}
+			if c.user == "" { // as 0.5.0 recorded it
+				a.alter("update @notification_outcomes set rendering = (rendering::jsonb - 'policyZone')::json")
+				shown, _ := a.reveal(sent[0].Key)
+				require.Contains(t, string(shown.Message), "08:00 UTC")
+			}
+		})
+	}
+}
+
 func TestRevealSaysWhetherTheTemplateChangedSinceSending(t *testing.T) {
 	t.Parallel()
 	a := newRevealApp(t, users.Via{Channel: email}, users.Via{Channel: sms})

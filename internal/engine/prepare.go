@@ -40,6 +40,9 @@ func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
 // Essential reports whether the gate found j's category to be essential.
 func (j *Job) Essential() bool { return j.verdict.Essential }
 
+// PolicyZone returns the time zone of the policy that the gate applied to j, if any.
+func (j *Job) PolicyZone() string { return j.verdict.PolicyZone }
+
 // sentRendering is set for every digest, because a missing record means that an earlier release may have rendered it.
 func (j *Job) sentRendering() string {
 	if j.DigestSize > 0 && !j.prepares {

@@ -17,6 +17,9 @@ type Rendering struct {
 	LinkBytes int         `json:"link,omitempty"` // the unsubscribe link's length affects how a message is shortened
 	Essential bool        `json:"essential,omitempty"`
 	Omitted   []uuid.UUID `json:"omitted,omitempty"` // items of a digest
+	// PolicyZone is set if the message has a time and the job has no zone. If it is empty, times kept their own offsets. 0.5.0 did not
+	// store it, and used UTC.
+	PolicyZone *string `json:"policyZone,omitempty"`
 	// Omissions describes the items in Omitted. 0.5.0 did not store it.
 	Omissions Omissions `json:"omissions,omitempty"`
 	// Checksum detects any other difference. It is too short to identify a message.
@@ -54,7 +57,7 @@ func WhyOmitted(reason string) string {
 }
 
 // omissionsOnlySQL is the rendering of the outcome o without what erasure removes. The items' outcomes depend on the rest.
-const omissionsOnlySQL = `nullif(o.rendering::jsonb - array['version', 'zone', 'link', 'essential', 'sum'], jsonb_object(array[]::text[]))::json`
+const omissionsOnlySQL = `nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'sum'], jsonb_object(array[]::text[]))::json`
 
 // SentAsStored is the encoded Rendering of a digest that passed no Prepare hook.
 const SentAsStored = "{}"

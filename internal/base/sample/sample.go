@@ -15,11 +15,12 @@ type Source struct {
 	render  Renderer
 	files   func() map[string][]string
 	display func(*Job) ([]byte, string, error)
+	item    func(*Item) ([]byte, error)
 }
 
-// NewSource returns a Source for [Of], [Files] and [Display].
-func NewSource(r Renderer, files func() map[string][]string, display func(*Job) ([]byte, string, error)) Source {
-	return Source{r, files, display}
+// NewSource returns a Source for [Of], [Files], [Display] and [RenderItem].
+func NewSource(r Renderer, files func() map[string][]string, display func(*Job) ([]byte, string, error), item func(*Item) ([]byte, error)) Source {
+	return Source{r, files, display, item}
 }
 
 func (s *Source) sampleSource() *Source { return s }
@@ -40,6 +41,7 @@ func SourceOf(set Set) *Source { return set.sampleSource() }
 // Job has the fields of a notifyq.Delivery that rendering reads.
 type Job struct {
 	Channel, User, Category, TimeZone, Link, DigestKey string
+	PolicyZone                                         string
 	Essential, IsDigest                                bool
 	FirstAttemptAt                                     time.Time
 	Payload                                            []byte
@@ -51,6 +53,16 @@ type Job struct {
 // Display renders a stored job without side effects. version identifies the templates that it used, also after an error. It is
 // empty if they could not be loaded.
 func Display(s *Source, j *Job) (payload []byte, version string, err error) { return s.display(j) }
+
+// Item is an inbox item, which no worker renders.
+type Item struct {
+	Tenant, TimeZone, PolicyZone string
+	Sensitive                    bool
+	Payload                      []byte
+}
+
+// RenderItem is the Render method of set, with the time zone of the item's policy.
+func RenderItem(set Set, item *Item) ([]byte, error) { return set.sampleSource().item(item) }
 
 // MissingFile is a channel of a category for which the category's template has no file in the default language.
 type MissingFile struct{ Category, Channel string }

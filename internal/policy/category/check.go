@@ -106,7 +106,9 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 				return err
 			}
 		}
-		v.Essential = p != nil && p.Essential
+		if p != nil {
+			v.Essential, v.PolicyZone = p.Essential, p.TimeZone
+		}
 		j.Verdict = v
 	}
 	return c.keepOrder(ctx, now, jobs)

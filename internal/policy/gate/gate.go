@@ -76,6 +76,8 @@ type Verdict struct {
 	UnsubscribeURL string
 	// Essential is set on a job that passes if its category is essential.
 	Essential bool
+	// PolicyZone is the time zone of the policy of a job that passes.
+	PolicyZone string
 	// Displaces is set on a fallback that passes if its call will cancel a pending primary.
 	Displaces bool
 }

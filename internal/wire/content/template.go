@@ -23,10 +23,14 @@ var ErrUnrendered = errors.New("the template was not rendered")
 
 // Warnings collects what a Prepare hook wants stored with its job. It is safe for concurrent use.
 type Warnings struct {
-	mu      sync.Mutex
-	text    string
-	version string
-	omitted map[uuid.UUID]Omission
+	// PolicyZone is the time zone of the job's policy, for [PolicyZone].
+	PolicyZone string
+
+	mu       sync.Mutex
+	usedZone bool
+	text     string
+	version  string
+	omitted  map[uuid.UUID]Omission
 }
 
 // An Omission is why a Prepare hook removed an item from a digest, and since when that reason has applied.
@@ -91,6 +95,28 @@ func (w *Warnings) Version() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.version
+}
+
+// PolicyZone returns the time zone of the policy of the job that is being prepared, or "". It records that the message depends on it.
+func PolicyZone(ctx context.Context) string {
+	w, ok := ctx.Value(warningsKey{}).(*Warnings)
+	if !ok {
+		return ""
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.usedZone = true
+	return w.PolicyZone
+}
+
+// UsedPolicyZone returns the result of [PolicyZone], or nil if that was not called.
+func (w *Warnings) UsedPolicyZone() *string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.usedZone {
+		return nil
+	}
+	return &w.PolicyZone
 }
 
 // ErrNoInbox means that the job that is being prepared has no user whose unread items could be counted.
