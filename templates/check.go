@@ -18,8 +18,8 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/wire/content"
-	"github.com/notifyq/notifyq/internal/wire/jsonfile"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/message"
@@ -236,11 +236,11 @@ func readSample(fsys fs.FS, name string) (members, error) {
 	if err != nil {
 		return nil, err
 	}
-	if source, err = jsonfile.Object(name, source); err != nil {
+	if source, err = textfile.Object(name, source); err != nil {
 		return nil, err
 	}
 	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(source, strictjson.Limits{})); ok { // as for a payload
-		return nil, jsonfile.At(name, source, broken.Offset, broken.Rule)
+		return nil, textfile.At(name, source, broken.Offset, broken.Rule)
 	}
 	return membersOf(bytes.TrimSpace(source)), nil
 }

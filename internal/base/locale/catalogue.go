@@ -14,7 +14,7 @@ import (
 	"sync"
 	"unicode"
 
-	"github.com/notifyq/notifyq/internal/wire/jsonfile"
+	"github.com/notifyq/notifyq/internal/base/textfile"
 )
 
 const maxTextBytes = 500
@@ -63,7 +63,7 @@ func Load(files map[string]string) (c *Catalogue, problems []string) {
 	for _, path := range slices.Sorted(maps.Keys(files)) {
 		tag := tagOf(path)
 		t, _ := Parse(tag)
-		object, err := jsonfile.Object(path, []byte(files[path]))
+		object, err := textfile.Object(path, []byte(files[path]))
 		if t.IsRoot() {
 			problems = append(problems, path+": must be named after a language, such as messages.de-CH.json")
 			continue

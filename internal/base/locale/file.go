@@ -1,7 +1,7 @@
 package locale
 
 import (
-	"bytes"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/text/language"
 
-	"github.com/notifyq/notifyq/internal/wire/strictjson"
+	"github.com/notifyq/notifyq/internal/base/textfile"
 )
 
 // anyCount is the form of a text that was given without forms.
@@ -43,7 +43,7 @@ type file struct {
 
 func readFile(t language.Tag, object []byte) *file {
 	f := &file{language: t, entries: map[string]entry{}}
-	for key, value := range strictjson.Members(bytes.TrimSpace(object)) {
+	for key, value := range textfile.Members(object) {
 		f.read(strings.ToLower(key), value)
 	}
 	return f
@@ -64,13 +64,13 @@ func (f *file) read(key string, value []byte) {
 		f.report(key, "is not a key of the catalogue")
 		return
 	}
-	for name, inner := range strictjson.Members(value) {
+	for name, inner := range textfile.Members(value) {
 		f.read(key+"."+strings.ToLower(name), inner)
 	}
 }
 
 func isEntry(key string, object []byte) bool {
-	for name := range strictjson.Members(object) {
+	for name := range textfile.Members(object) {
 		if isOwnName(key) && name != "other" && !slices.Contains(textMembers, name) && !slices.Contains(noteMembers, name) {
 			return false // names such as category.billing.invoice
 		}
@@ -97,9 +97,11 @@ func (f *file) splitForm(key string) (base, form string) {
 func (f *file) add(key, form string, value []byte) {
 	switch {
 	case value[0] == '"':
-		f.addText(key, form, string(strictjson.Unquote(value)))
+		var text string
+		_ = json.Unmarshal(value, &text) // the file is valid JSON
+		f.addText(key, form, text)
 	case value[0] == '{' && form == anyCount:
-		for name, inner := range strictjson.Members(value) {
+		for name, inner := range textfile.Members(value) {
 			if slices.Contains(textMembers, name) {
 				f.add(key, anyCount, inner)
 			} else if !slices.Contains(noteMembers, name) {

@@ -1,5 +1,5 @@
-// Package jsonfile reads JSON files as editors save them.
-package jsonfile
+// Package textfile reads text and JSON files as editors save them.
+package textfile
 
 import (
 	"bytes"
@@ -7,19 +7,37 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/charmap"
-
-	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/unicode/utf32"
 )
+
+// Decode converts UTF-16 and UTF-32 to UTF-8. start is the first four bytes of r. Without a byte order mark, the first
+// character must be ASCII.
+func Decode(r io.Reader, start string) io.Reader {
+	switch {
+	case len(start) < 4:
+	case start == "\xff\xfe\x00\x00", start == "\x00\x00\xfe\xff":
+		return utf32.UTF32(utf32.LittleEndian, utf32.UseBOM).NewDecoder().Reader(r)
+	case strings.HasPrefix(start, "\xfe\xff"), start[0] == 0:
+		return unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewDecoder().Reader(r)
+	case strings.HasPrefix(start, "\xff\xfe"), start[1] == 0:
+		return unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder().Reader(r)
+	}
+	return r
+}
 
 // Object returns the JSON object in a file, as UTF-8 with the file's lines. Its errors start with name and a colon.
 func Object(name string, file []byte) ([]byte, error) {
-	text, err := decode(file)
+	text, err := io.ReadAll(Decode(bytes.NewReader(file), string(file[:min(len(file), 4)])))
 	if err != nil {
-		return nil, fmt.Errorf("%s: must be a text file", name)
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+	text = bytes.TrimLeft(text, "\uFEFF")
 	fail := func(offset int, rule string) ([]byte, error) { return nil, At(name, text, offset, rule) }
 	if !utf8.Valid(text) { // the bytes do not tell Windows-1252 from the code pages of other languages
 		return fail(bytes.IndexRune(text, utf8.RuneError), "must be saved as UTF-8, not in a code page such as Windows-1252")
@@ -42,13 +60,19 @@ func At(name string, text []byte, offset int, rule string) error {
 	return fmt.Errorf("%s:%d: %s", name, bytes.Count(text[:offset], []byte("\n"))+1, rule)
 }
 
-func decode(file []byte) ([]byte, error) {
-	r, err := spreadsheet.Decode(bytes.NewReader(file))
-	if err != nil {
-		return nil, err
+// Members yields the members of a valid JSON object in their order, also those whose name is repeated.
+func Members(object []byte) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		d := json.NewDecoder(bytes.NewReader(object))
+		for _, err := d.Token(); err == nil && d.More(); {
+			var value json.RawMessage
+			token, _ := d.Token()
+			name, _ := token.(string)
+			if d.Decode(&value) != nil || !yield(name, value) {
+				return
+			}
+		}
 	}
-	text, err := io.ReadAll(r)
-	return bytes.TrimLeft(text, "\uFEFF"), err
 }
 
 // isGarbled reports whether all of text is UTF-8 that was read as Windows-1252 or Latin-1.
