@@ -27,7 +27,10 @@ const (
 	combined     = ".combined"
 	combinedMail = `{{define "subject"}}{{.Subject}}{{end}}
 {{define "text"}}{{range $i, $_ := .Items}}{{if $i}}{{"\n\n"}}---{{"\n\n"}}{{end}}{{.Subject}}{{"\n\n"}}{{.Text}}{{end}}{{end}}
-{{define "html"}}{{range $i, $_ := .Items}}{{if $i}}<hr>{{end}}<h2>{{.Subject}}</h2>{{.HTML}}{{end}}{{end}}`
+{{define "html"}}{{range $i, $_ := .Items}}{{if $i}}<hr>{{end}}` + heading + `{{.HTML}}{{end}}{{end}}`
+	heading = `<h2>{{.Subject}}</h2>`
+	// sections is the channel of the same mail for items that bring their heading; see asSections.
+	sections = "sections"
 )
 
 // maxExcerptBytes lets the subjects and texts of 1,000 items fit maxRenderedBytes, in both parts and however they are escaped.
@@ -42,15 +45,17 @@ func (l *library) addCombined() error {
 		if path.Dir(key) != "." {
 			continue
 		}
-		name := combined + "/email" + strings.TrimPrefix(key, layout)
-		own, err := l.parseFile(name, combinedMail)
-		if err != nil {
-			return err
+		for channel, source := range map[string]string{"email": combinedMail, sections: strings.Replace(combinedMail, heading, "", 1)} {
+			name := combined + "/" + channel + strings.TrimPrefix(key, layout)
+			own, err := l.parseFile(name, source)
+			if err != nil {
+				return err
+			}
+			if l.files[name], err = l.compile(name, name, own, l.layouts[key]); err != nil {
+				return err
+			}
+			l.addLocale(name)
 		}
-		if l.files[name], err = l.compile(name, name, own, l.layouts[key]); err != nil {
-			return err
-		}
-		l.addLocale(name)
 	}
 	return nil
 }
@@ -156,6 +161,7 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		mail = mail && it.rendered["subject"] != nil
 		hasText, hasHTML, hasBodies, allPlain = hasText && text, hasHTML || html, hasBodies && (text || html), allPlain && it.file == nil
 	}
+	directions := j.directions(items)
 	isolate(whole.items)
 	newest := items[len(items)-1]
 	limits := j.limitsOf(newest.file, newest.rendered)
@@ -167,17 +173,20 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	case len(items) == 1:
 		return items[0].rendered, nil
 	case own != nil:
+		for i, d := range directions {
+			items[i].view.HTML = d.wrap(items[i].view.HTML)
+		}
 		return j.joinWith(own, items, whole)
 	case !mail:
 		return j.summarize(key, items, limits), nil
 	}
-	rendered, err := j.joinMail(whole, allPlain)
+	rendered, err := j.joinMail(whole, directions, allPlain)
 	if errors.Is(err, errTooLarge) {
 		for _, it := range items {
 			it.view.abridge()
 		}
 		j.shortened(size.Excess{Field: "a digest", Rule: "must be at most 10 MiB"})
-		rendered, err = j.joinMail(whole, allPlain)
+		rendered, err = j.joinMail(whole, directions, allPlain)
 	}
 	if !hasHTML {
 		delete(rendered, "html")
@@ -227,8 +236,12 @@ func (j *job) shortenItems(items []item, most step) members {
 }
 
 // joinMail renders the built-in digest mail.
-func (j *job) joinMail(whole *view, allPlain bool) (members, error) {
-	f, err := j.find(combined, notifyq.ChannelEmail, j.language)
+func (j *job) joinMail(whole *view, directions []direction, allPlain bool) (members, error) {
+	channel := notifyq.ChannelEmail
+	if directions != nil {
+		channel, whole = sections, asSections(whole, directions)
+	}
+	f, err := j.find(combined, channel, j.language)
 	if err != nil {
 		return nil, err
 	}

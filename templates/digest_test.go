@@ -2,6 +2,7 @@ package templates_test
 
 import (
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -250,4 +251,38 @@ func TestDigestItemAddsNoMention(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal([]byte(sent), &found))
 	require.Equal(t, "<@U1> @\u2060here <@U1> b ", found.Slack.Blocks[0].Text.Text)
+}
+
+func TestEachItemOfARightToLeftDigestHasItsDirection(t *testing.T) {
+	t.Parallel()
+	sources := []string{
+		"t/email.tmpl", `«subject:Hi»«html:<p>Hello</p>»`, "t/email.fa.tmpl", `«subject:Acme»«html:<p>Acme Cloud</p>»`,
+		"t/layout.fa.tmpl", `«html:<html dir="rtl"><body>{{template "content" .}}</body></html>»`,
+	}
+	persian, english := payload("t", "fa", `{}`), payload("t", "", `{}`)
+	hebrew := []byte(`{"subject":"Acme: שלום לך","text":"ראו כאן https://a.example/a/b/c"}`)
+	declared := []byte(`{"subject":"1","html":"<html lang=ar dir=RTL><p>2</p></html>"}`)
+	inBody := []byte(`{"subject":"1","html":"<html dir=ltr><body dir=rtl>2</body></html>"}`)
+	quoting := []byte(`{"subject":"A new comment","html":"<p>Dana wrote שלום</p>"}`)
+	section := regexp.MustCompile(`<div ([^>]*)>(<h2>)?`)
+	directions := func(set *templates.Set, items ...[]byte) (all []string) {
+		for _, found := range section.FindAllStringSubmatch(deliver(t, set, digest("EMAIL", items...)).HTML, -1) {
+			all = append(all, found[1]+found[2])
+		}
+		return all
+	}
+	set := load(t, sources...)
+	require.Equal(t, []string{`dir="rtl" lang="fa"<h2>`, `dir="ltr"<h2>`}, directions(set, persian, english))
+	require.Equal(t, []string{`dir="rtl" lang="ar"<h2>`, `dir="ltr"<h2>`, `dir="rtl"<h2>`, `dir="rtl"<h2>`}, directions(set, declared, quoting, hebrew, inBody))
+	require.Empty(t, directions(set, english, quoting))
+
+	own := load(t, append(sources, "digest/email.tmpl", `«subject:s»«html:{{range .Items}}{{.HTML}}{{end}}»`)...)
+	require.Equal(t, []string{`dir="ltr"`, `dir="rtl" lang="fa"`}, directions(own, english, persian))
+
+	for language, want := range map[string]string{"he": `dir="rtl" lang="he"<h2>`, "ar": `dir="rtl"<h2>`} {
+		set, err := templates.New(templates.Config{FS: files(sources...), Locale: language})
+		require.NoError(t, err)
+		require.Equal(t, []string{want, `dir="ltr"<h2>`}, directions(set, hebrew, quoting))
+		require.Equal(t, []string{`dir="ltr"<h2>`, `dir="ltr"<h2>`}, directions(set, quoting, quoting), "the layout may be right-to-left")
+	}
 }

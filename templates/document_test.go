@@ -36,7 +36,7 @@ func TestDigestOfWholeMailsIsOneDocument(t *testing.T) {
 	for _, value := range []string{"1", "2", "3"} {
 		payload, err := Payload("t", "", map[string]string{"a": value})
 		require.NoError(t, err)
-		d.Items, items = append(d.Items, notifyq.DigestItem{Payload: payload, ScheduledAt: time.Now()}), append(items, "<h2>s</h2>"+wrappedBody(value))
+		d.Items, items = append(d.Items, notifyq.DigestItem{Payload: payload, ScheduledAt: time.Now()}), append(items, `<div dir="rtl" lang="ar"><h2>s</h2>`+wrappedBody(value)+"</div>")
 	}
 	require.NoError(t, set.Prepare(t.Context(), &d))
 	assert.Equal(t, "<!doctype html>\n"+`<html lang="ar" dir="rtl" xmlns:v="urn:v">`+"\n<head>\n<meta charset=\"utf-8\">\n<title>1</title>\n"+wholeHead+
@@ -144,6 +144,7 @@ func FuzzDocuments(f *testing.F) {
 	f.Add(`<body><ol><li><a href=x>a</ol><head><!--[if !mso]><!--><body></html></body><body>`)
 	f.Fuzz(func(t *testing.T, page string) {
 		textOf(page)
+		require.Contains(t, []string{"ltr", "rtl"}, (&job{library: &library{}}).directionOf(item{view: &view{HTML: htmltemplate.HTML(page)}}).dir)
 		isolate([]*view{{HTML: htmltemplate.HTML("<style>" + page + "</style>")}, {}})
 		if finished := finishHTML(page); finished != page {
 			require.False(t, isNested(finished), finished)

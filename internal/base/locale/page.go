@@ -34,7 +34,7 @@ func (c *Catalogue) Inbox(around, stored, acceptLanguage, defaultLocale string) 
 
 // page takes Lang and Dir from the best language that has a key with the prefix.
 func (c *Catalogue) page(prefix string, wanted []string) Page {
-	p := Page{Words: c.In(wanted...), Dir: "ltr"}
+	p := Page{Words: c.In(wanted...)}
 	t := language.English
 	for _, tag := range slices.Backward(p.tags) {
 		for key := range cmp.Or(c, builtIn()).languages[tag] {
@@ -44,10 +44,7 @@ func (c *Catalogue) page(prefix string, wanted []string) Page {
 			}
 		}
 	}
-	if script, _ := t.Script(); slices.Contains([]string{"Adlm", "Arab", "Hebr", "Nkoo", "Syrc", "Thaa"}, script.String()) {
-		p.Dir = "rtl"
-	}
-	p.Lang = t.String()
+	p.Lang, p.Dir = t.String(), Direction(t.String())
 	return p
 }
 

@@ -1,0 +1,68 @@
+package locale
+
+import (
+	"strings"
+	"unicode"
+)
+
+// The values of HTML's attribute dir.
+const (
+	LeftToRight = "ltr"
+	RightToLeft = "rtl"
+)
+
+// rightToLeft has the scripts of living languages that are written from the right, by ISO 15924 code.
+var rightToLeft = map[string]*unicode.RangeTable{
+	"Adlm": unicode.Adlam, "Arab": unicode.Arabic, "Hebr": unicode.Hebrew, "Mand": unicode.Mandaic, "Nkoo": unicode.Nko,
+	"Rohg": unicode.Hanifi_Rohingya, "Syrc": unicode.Syriac, "Thaa": unicode.Thaana,
+}
+
+func scriptOf(tag string) string {
+	t, _ := Parse(tag)
+	script, _ := t.Script()
+	return script.String()
+}
+
+// Direction returns the direction in which a language is written.
+func Direction(tag string) string {
+	if rightToLeft[scriptOf(tag)] != nil {
+		return RightToLeft
+	}
+	return LeftToRight
+}
+
+// Guess returns the direction of most of a text's words, or else that of the likely language. It also returns that language if the
+// text is in its right-to-left script. HTML's dir="auto" would go by the first word, which is often a brand or a name.
+func Guess(text, likely string) (dir, tag string) {
+	lead, own := 0, scriptOf(likely)
+	for word := range strings.FieldsSeq(text) {
+		i := strings.IndexFunc(word, unicode.IsLetter)
+		if i < 0 || strings.ContainsAny(word, "/@") { // links and addresses are Latin in every language
+			continue
+		}
+		lead--
+		for code, letters := range rightToLeft {
+			if strings.IndexFunc(word, func(r rune) bool { return unicode.Is(letters, r) }) < 0 {
+				continue
+			}
+			if lead += 2; code == own {
+				tag = likely
+			}
+			break
+		}
+	}
+	switch {
+	case lead > 0:
+		return RightToLeft, tag
+	case lead < 0:
+		return LeftToRight, ""
+	}
+	return Direction(likely), tag
+}
+
+// MayBeRightToLeft is a fast test for text that has a right-to-left letter.
+func MayBeRightToLeft(text string) bool {
+	return strings.ContainsFunc(text, func(r rune) bool {
+		return 0x590 <= r && r < 0x900 || 0xfb1d <= r && r < 0xfe00 || 0xfe70 <= r && r < 0xfeff || 0x10d00 <= r && r < 0x10d40 || 0x1e900 <= r && r < 0x1e960
+	})
+}

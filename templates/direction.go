@@ -1,0 +1,87 @@
+package templates
+
+import (
+	"cmp"
+	htmltemplate "html/template"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/base/locale"
+)
+
+// A direction has the attributes dir and lang of a digest's item. Either may be empty.
+type direction struct{ dir, lang string }
+
+// directions returns nil if neither the digest nor an item is right-to-left. Otherwise every item needs its own direction,
+// because its layout is left out, and it would inherit that of the digest's layout or of another item's document.
+func (j *job) directions(items []item) []direction {
+	all := make([]direction, len(items))
+	for i, it := range items {
+		all[i] = j.directionOf(it)
+	}
+	isRightToLeft := func(d direction) bool { return d.dir == locale.RightToLeft }
+	if locale.Direction(j.language) != locale.RightToLeft && !slices.ContainsFunc(all, isRightToLeft) {
+		return nil
+	}
+	return all
+}
+
+// directionOf asks the item's own document, then its file's language, and then its words.
+func (j *job) directionOf(it item) direction {
+	d := declaredDirection(string(it.view.HTML))
+	if it.file != nil {
+		d.lang = cmp.Or(d.lang, it.file.language)
+	}
+	shown := string(cmp.Or(it.view.Text, escaped(it.view.HTML)))
+	switch {
+	case d.dir != "":
+	case d.lang != "" && (it.file != nil || locale.Direction(d.lang) == locale.RightToLeft): // editors write lang="en" by default
+		d.dir = locale.Direction(d.lang)
+	case !locale.MayBeRightToLeft(string(it.view.Subject)) && !locale.MayBeRightToLeft(shown):
+		d.dir = locale.LeftToRight
+	default:
+		if it.view.Text == "" {
+			shown = textOf(shown)
+		}
+		d.dir, d.lang = locale.Guess(string(it.view.Subject)+" "+shown, j.locale)
+	}
+	return d
+}
+
+// declaredDirection reads the elements html and body.
+func declaredDirection(page string) (d direction) {
+	for t := range tokens(page) {
+		if !t.starts() || t.Data == "head" || slices.Contains(headElements, t.Data) {
+			continue
+		} else if t.Data != "html" && t.Data != "body" {
+			break
+		}
+		if dir := strings.ToLower(t.attr("dir")); dir == locale.LeftToRight || dir == locale.RightToLeft {
+			d.dir = dir
+		}
+		d.lang = cmp.Or(t.attr("lang"), d.lang)
+	}
+	return d
+}
+
+// wrap puts an item's HTML in an element with the direction. Mail clients keep that, but drop the attributes of html and body.
+func (d direction) wrap(page htmltemplate.HTML) htmltemplate.HTML {
+	tag := `<div dir="` + d.dir + `"`
+	if d.lang != "" {
+		tag += ` lang="` + htmltemplate.HTMLEscapeString(strings.ReplaceAll(d.lang, "_", "-")) + `"`
+	}
+	return htmltemplate.HTML(tag+">") + page + "</div>"
+}
+
+// asSections returns whole with items whose HTML has their heading and direction.
+func asSections(whole *view, directions []direction) *view {
+	sections := *whole
+	sections.items = make([]*view, len(whole.items))
+	for i, v := range whole.items {
+		section := *v
+		heading := "<h2>" + htmltemplate.HTMLEscapeString(string(v.Subject)) + "</h2>"
+		section.HTML = directions[i].wrap(htmltemplate.HTML(heading) + v.HTML)
+		sections.items[i] = &section
+	}
+	return &sections
+}
