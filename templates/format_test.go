@@ -345,6 +345,21 @@ func TestMoneyWithDecimalsIsRefusedOrWarns(t *testing.T) {
 	}
 }
 
+func TestTheDefaultLanguageReplacesATranslationWithAWrongAmount(t *testing.T) {
+	set, err := New(Config{FS: fstest.MapFS{
+		"a/sms.tmpl":    {Data: []byte(`Pay {{moneyMajor "USD" .Data.total}}`)},
+		"a/sms.de.tmpl": {Data: []byte(`Zahle {{money "USD" .Data.total}}`)},
+	}})
+	require.NoError(t, err)
+	payload, err := Payload("a", "de", map[string]string{"total": "20.00"})
+	require.NoError(t, err)
+	d := notifyq.Delivery{Channel: notifyq.ChannelSMS, Payload: payload}
+	p, err := set.prepare(&d, nil)
+	require.NoError(t, err)
+	assert.ErrorContains(t, p.untranslated, "use moneyMajor")
+	assert.JSONEq(t, `{"text":"Pay $20.00"}`, string(d.Payload))
+}
+
 func TestEveryFunctionReadsANumericString(t *testing.T) {
 	const source = `{{number .Data.n}} {{decimal 1 .Data.n}} {{plural .Data.n "reply" "replies"}} {{money "USD" .Data.n}} ` +
 		`{{eq .Data.n 1}} {{ne 1.0 .Data.n}} {{gt .Data.n 0}} {{lt .Data.n 1.5}} {{eq .Data.n 2 1}}`

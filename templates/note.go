@@ -54,6 +54,16 @@ func (j *job) add(n note) {
 	}
 }
 
+// refusal returns the first note that makes scheduling fail, or nil.
+func (j *job) refusal() error {
+	for _, n := range j.notes {
+		if n.refused {
+			return problem(n.text)
+		}
+	}
+	return nil
+}
+
 // takeNotes returns p without its notes, which it adds to the job.
 func (j *job) takeNotes(p []byte) []byte {
 	if !bytes.Contains(p, []byte(noteMark)) {

@@ -3,9 +3,7 @@ package templates
 import (
 	"cmp"
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -56,10 +54,7 @@ func (l *library) check(n notifyq.Notification, m templated, policyZone string) 
 			j.probing = false
 		}
 		result.tooLong = cmp.Or(result.tooLong, j.tooLong(f, cmp.Or(excess, j.cutSubject)))
-		if i := slices.IndexFunc(j.notes, func(n note) bool { return n.refused }); err == nil && i >= 0 {
-			err = errors.New(j.notes[i].text)
-		}
-		return alone, whole, err
+		return alone, whole, cmp.Or(err, j.refusal())
 	}
 	alone, whole, err := try()
 	result.rendered, result.needsLink = alone, j.usedLink && (alone.printsNoLink() || whole.printsNoLink())

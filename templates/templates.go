@@ -303,11 +303,16 @@ func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error), policyZon
 	start.unread, start.policyZone = sync.OnceValues(unread), policyZone
 	j, again := start, start
 	again.untranslated = true
-	if err = j.prepare(d, m); err == nil || again.prepare(d, m) != nil {
+	other := *d
+	err = j.prepare(d, m)
+	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
+	fault := cmp.Or(err, j.refusal())
+	if fault == nil || again.prepare(&other, m) != nil || err == nil && again.refusal() != nil {
 		return prepared{notes: j.notes, version: versionOf(j.dependencies), usedZone: j.usedZone}, err
 	}
-	notes := append([]note{{text: "the default language was used, because of " + err.Error()}}, again.notes...)
-	return prepared{notes, versionOf(again.dependencies), again.usedZone, err}, nil
+	d.Payload = other.Payload
+	notes := append([]note{{text: "the default language was used, because of " + fault.Error()}}, again.notes...)
+	return prepared{notes, versionOf(again.dependencies), again.usedZone, fault}, nil
 }
 
 // prepare leaves d unchanged if it fails.
