@@ -299,7 +299,7 @@ func TestForeignMoneyNeverLooksLikeTheReadersOwn(t *testing.T) {
 	payload, err := Payload("a", "de-AU", map[string]string{"code": "USD"})
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload}
-	p, err := set.prepare(&d, nil)
+	p, err := set.prepare(&d, nil, nil)
 	require.NoError(t, err)
 	require.Error(t, p.untranslated)
 	assert.Contains(t, string(d.Payload), "US$49.00")
@@ -331,7 +331,7 @@ func TestMoneyWithDecimalsIsRefusedOrWarns(t *testing.T) {
 			payload, err := Payload("a", "", json.RawMessage(data))
 			require.NoError(t, err)
 			d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload}
-			p, err := set.prepare(&d, nil)
+			p, err := set.prepare(&d, nil, nil)
 			require.NoError(t, err)
 			assert.JSONEq(t, `{"subject":"1.00","`+part+`":"`+c.sent+`"}`, string(d.Payload))
 			if c.warning == "" {
@@ -354,7 +354,7 @@ func TestTheDefaultLanguageReplacesATranslationWithAWrongAmount(t *testing.T) {
 	payload, err := Payload("a", "de", map[string]string{"total": "20.00"})
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelSMS, Payload: payload}
-	p, err := set.prepare(&d, nil)
+	p, err := set.prepare(&d, nil, nil)
 	require.NoError(t, err)
 	assert.ErrorContains(t, p.untranslated, "use moneyMajor")
 	assert.JSONEq(t, `{"text":"Pay $20.00"}`, string(d.Payload))
@@ -392,4 +392,9 @@ func TestStylesFollowTheReader(t *testing.T) {
 	} {
 		assert.Equal(t, c[3], formats{language: c[0], reader: c[1]}.date(at, c[2]), c)
 	}
+	set, err := New(Config{FS: fstest.MapFS{"a/sms.tmpl": {Data: []byte(`{{.Date "short date" "2030-03-05"}}`)}}})
+	require.NoError(t, err)
+	got, err := textFor(t, set, notifyq.ChannelSMS, "en-GB", `{}`)
+	require.NoError(t, err)
+	assert.Equal(t, "05/03/2030", got)
 }

@@ -20,6 +20,7 @@ var (
 // Date formats a time in the zone that inZone chooses. A date without a time is the same in every zone.
 func (v *view) Date(layout string, value any) (string, error) {
 	j, f := v.job, v.job.file.formats()
+	f.reader = v.Locale
 	t, hasClock := value.(time.Time)
 	if !hasClock {
 		var ok bool
