@@ -201,8 +201,8 @@ func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 	to := dialect{markup: own.markup}
 	if own.markup == telegram {
 		to = telegramDialects["html"]
-	} else if own.markup == markdown && j.limitsOf(own, items[len(items)-1].rendered) == size.Telegram {
-		to = telegramDialects["markdownv2"]
+	} else if own.markup == markdown && (own.forTelegram || items[len(items)-1].rendered["telegram"] != nil) {
+		to, whole.forTelegram = telegramDialects["markdownv2"], true
 	}
 	join := func(most step, steps []step) (members, *size.Excess, error) {
 		kept := j.shortenItems(items, most)
@@ -301,10 +301,14 @@ func (it item) dialect() (dialect, bool) {
 // convert rewrites the item's texts if they are to be shown in another dialect than their own.
 func (it item) convert(to dialect) {
 	from, known := it.dialect()
+	texts := []*escaped{&it.view.Subject, &it.view.Text}
+	if it.file != nil && it.file.markup == markdown { // its subject is plain
+		it.view.Subject, texts = escaped(to.markup.escape(string(it.view.Subject))), texts[1:]
+	}
 	if from == to || !known && to.mode == "" { // the channel would have read a plain payload as markup too
 		return
 	}
-	for _, s := range []*escaped{&it.view.Subject, &it.view.Text} {
+	for _, s := range texts {
 		*s = escaped(to.markup.escape(size.TelegramText(string(*s), from.mode, true)))
 	}
 }

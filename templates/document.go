@@ -39,6 +39,10 @@ func (t token) attr(name string) string {
 	return ""
 }
 
+func (t token) has(attribute string) bool {
+	return slices.ContainsFunc(t.Attr, func(a html.Attribute) bool { return a.Key == attribute })
+}
+
 // isBlank reports whether t shows nothing, and may stand anywhere.
 func (t token) isBlank() bool {
 	return t.Type == html.CommentToken || t.Type == html.TextToken && strings.Trim(t.raw, spaces+"\uFEFF") == ""

@@ -4,6 +4,7 @@ import (
 	htmltemplate "html/template"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -139,7 +140,46 @@ func TestTextOf(t *testing.T) {
 	}
 }
 
+func TestTextStatesWhatThePageShows(t *testing.T) {
+	t.Parallel()
+	for _, c := range [][2]string{
+		{"$19<sup>99</sup>, <sup>$</sup>5 <sup>00</sup>, $7.<sup>50</sup>", "$19.99, $5.00, $7.50"},
+		{"19<sup>,99</sup> €; 1.299<sup>99</sup>&nbsp;<b>€</b>; CHF 4<sup>50*</sup>", "19,99 €; 1.299,99 €; CHF 4.50*"},
+		{`$19<span style="vertical-align: super">99</span> $19<small>99</small> $19<sub>99</sub>`, "$19.99 $19.99 $19.99"},
+		{`<style>.price .c{font-size:50%;vertical-align:top}</style><p class=price>$19<i class=c>99</i><p>$19<i class=c>99</i>`, "$19.99\n\n$1999"},
+		{`<b style="font-size:12px">$1</b><b style="font-size:9pt">99</b> <b style="font-size:2em">$1</b><b>99</b>`, "$199 $1.99"},
+		{"10<sup>3</sup> 10<sup>-12</sup> 2<sup>32</sup> m<sup>2</sup> 2<sup>n</sup> 2<sup>1.5</sup> CO<sub>2</sub> 101<sub>2</sub>", "10³ 10⁻¹² 2³² m² 2^n 2^(1.5) CO₂ 101₂"},
+		{"1<sup>st</sup> 2<sup>e</sup> M<sup>me</sup> A<sup>®</sup> B<sup>TM</sup> 5<sup>*</sup> 5<sup>[1]</sup>", "1st 2e Mme A® B™ 5* 5[1]"},
+		{`$19<sup>1</sup> $19.99<sup>12</sup> $19<sup><a href="#n">12</a></sup> 2030<sup>1, 2</sup> 1<sup>1</sup>/<sub>2</sub>`, "$19¹ $19.99¹² $19¹² 2030¹, ² 1¹/₂"},
+		{"<del>Monday</del> Tuesday, <s>$30</s>$20,<strike> a </strike>b", "Tuesday, $20, b"},
+		{`<i style="text-decoration: red line-through">a</i><s style="text-decoration:none">b</s>`, "b"},
+		{`<style>#a, .p .old{text-decoration-line:line-through}</style><i id=a>a</i><p class=p><i class=old>b</i>c</p><i class=old>d</i>`, "c\n\nd"},
+		{`<a href=/a><s>a</s></a> <s><a href=/b>b</a></s> <a href=/c><s>$9</s> $5</a>`, "$5 (/c)"},
+		{`<ol start=4><li>a<li><s>b</s><li>c<li value=0>d<li hidden>e<li>f</ol>`, "4. a\n6. c\n0. d\n1. f"},
+		{`<ol reversed><li>a<ol reversed start=9><li>b<li>c</ol><li>d</ol>`, "2. a\n\n9. b\n8. c\n\n1. d"},
+		{`<ol type=a start=27><li>a</ol><ol style="list-style:upper-roman" start=14><li>b</ol><ol style="list-style:none"><li>c</ol>`, "aa. a\n\nXIV. b\n\n- c"},
+		{`<b style="display:block">Mar</b>5<b style="margin-left:4px">10</b><b>0</b> <b style="padding:2px">A</b>nn`, "Mar 5 100 Ann"},
+		{`<div style="display:flex"><b>2</b><b>30</b></div><button>1</button><button>2</button><fieldset>3</fieldset>4`, "2 30\n1 2\n3\n4"},
+		{`<a href="https://a.example">https://a.example</a>is down`, "https://a.example is down"},
+	} {
+		assert.Equal(t, c[1], textOf(c[0]))
+	}
+}
+
+func TestAPriceHasTheFilesDecimalSeparator(t *testing.T) {
+	t.Parallel()
+	source := `{{define "text"}}{{.TextFromHTML}}{{end}}{{define "html"}}19<sup>99</sup> €, $1,299<sup>99</sup>{{end}}`
+	set, err := New(Config{Locale: "de", FS: fstest.MapFS{"t/email.tmpl": {Data: []byte(source)}}})
+	require.NoError(t, err)
+	payload, err := Payload("t", "", nil)
+	require.NoError(t, err)
+	payload, err = set.Render(notifyq.Notification{Channel: notifyq.ChannelEmail, Payload: payload})
+	require.NoError(t, err)
+	assert.Equal(t, "19,99 €, $1,299.99", text(membersOf(payload)["text"]))
+}
+
 func FuzzDocuments(f *testing.F) {
+	f.Add(`<style>.a b{vertical-align:sub}</style><ol reversed type=i class=a><li value=-1>$1 <sup><b>99<a href=x></sup><s><li>€`)
 	f.Add("<h2>a</h2>" + wholeMail + wholeMail)
 	f.Add(`<body><ol><li><a href=x>a</ol><head><!--[if !mso]><!--><body></html></body><body>`)
 	f.Fuzz(func(t *testing.T, page string) {

@@ -1,9 +1,8 @@
 package templates
 
 import (
-	"regexp"
+	"bytes"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -18,37 +17,56 @@ var (
 	voidElements   = strings.Fields("area base br col embed hr img input link meta source track wbr")
 	unseenElements = strings.Fields("title style script noscript template xml iframe noembed noframes")
 	paragraphs     = strings.Fields("p h1 h2 h3 h4 h5 h6 table ul ol dl pre blockquote hr")
-	lineElements   = strings.Fields("div tr li dt dd center caption section article main header footer nav aside address figure figcaption")
-
-	hiddenStyle = regexp.MustCompile(`(?i)(?:^|[;\s])(?:display\s*:\s*none|visibility\s*:\s*hidden|(?:opacity|max-height)\s*:\s*0(?:px)?\s*(?:[;!]|$))`)
-	keepsLines  = regexp.MustCompile(`(?i)white-space\s*:\s*(?:pre|break-spaces)`)
+	lineElements   = strings.Fields("div tr li dt dd center caption section article main header footer nav aside address figure figcaption " +
+		"form fieldset legend details summary option")
 )
 
 // element is an element that has not ended.
 type element struct {
-	name, href  string
-	scope       string // starts the selectors of the digest item that contains it
-	start       int    // in the text
-	hidden, pre bool
-	number      int // of a numbered list's next item
+	name, href string
+	selectors  []string // see cascade.enter
+	look       look     // with what it inherits
+	// pixels is the size of its font, and smaller compares that with the word before it.
+	pixels  float64
+	smaller bool
+	start   int // in the text
+	// The writer's counts at its start.
+	links, struckTexts int
+	counter            counter
 }
+
+// omitted reports whether the element's text is left out. Plain text cannot show that something is struck out.
+func (e element) omitted() bool { return e.look&(hidden|struck) != 0 }
 
 // textWriter keeps its own stack, because html.Parse refuses deep nesting and is not linear.
 type textWriter struct {
-	text   strings.Builder
-	space  bool // is due before the next word
-	breaks int  // are due before the next word
-	inRow  bool // the next word continues a table row's line, although its cell may start with a paragraph
-	bullet string
-	open   []element
-	depths map[string]int  // of open elements, by name
-	hides  map[string]bool // by CSS selector
+	formats    formats
+	page, rest string // the rest follows the current token
+	text       []byte
+	space      bool            // is due before the next word
+	apart      func(rune) bool // a space is due between two such characters
+	afterURL   bool
+	pixels     float64 // of the last word
+	breaks     int     // are due before the next word
+	inRow      bool    // the next word continues a table row's line, although its cell may start with a paragraph
+	bullet     string
+	open       []element
+	depths     map[string]int // of open elements, by name
+	styles     cascade
+
+	links, struckTexts int
+	listLengths        map[int]int
 }
 
+// textOf is formats.textOf for a page in an unknown language.
+func textOf(page string) string { return formats{}.textOf(page) }
+
 // textOf returns the text and links of a page, as a client other than Outlook shows them.
-func textOf(page string) string {
-	w := &textWriter{open: []element{{}}, depths: map[string]int{}, hides: map[string]bool{}}
+func (f formats) textOf(page string) string {
+	w := &textWriter{formats: f, page: page, rest: page, open: []element{{pixels: usualPixels}}, depths: map[string]int{}}
+	w.styles = cascade{rules: map[string][]rule{}, open: map[string]int{}}
 	for t := range tokens(page) {
+		w.rest = w.rest[len(t.raw):]
 		switch parent := w.parent(); {
 		case t.starts():
 			w.start(t)
@@ -56,32 +74,21 @@ func textOf(page string) string {
 			w.end(t.Data)
 		case t.Type != html.TextToken:
 		case parent.name == "style":
-			w.readStyles(t.Data)
-		case !parent.hidden:
-			w.write(t.Data, parent.pre)
+			w.styles.read(t.Data)
+		case !parent.omitted():
+			w.write(t.Data, parent.look&keepsLines != 0)
+		case parent.look&hidden == 0:
+			w.struckTexts++
+			w.space = w.space || strings.TrimSpace(t.Data) != t.Data
 		}
 	}
 	for len(w.open) > 1 {
 		w.end(w.parent().name)
 	}
-	return w.text.String()
+	return string(w.text)
 }
 
 func (w *textWriter) parent() *element { return &w.open[len(w.open)-1] }
-
-// readStyles finds the selectors that hide an element, such as a preheader. It skips media queries.
-func (w *textWriter) readStyles(css string) {
-	depth := 0
-	for rule := range strings.SplitSeq(css, "}") {
-		depth += strings.Count(rule, "{")
-		if selectors, style, _ := strings.Cut(rule, "{"); depth == 1 && hiddenStyle.MatchString(style) {
-			for selector := range strings.SplitSeq(selectors[strings.LastIndexAny(selectors, "/;")+1:], ",") {
-				w.hides[strings.TrimSpace(selector)] = true
-			}
-		}
-		depth = max(depth-1, 0)
-	}
-}
 
 func (w *textWriter) start(t token) {
 	// These elements may omit their end tags.
@@ -92,45 +99,38 @@ func (w *textWriter) start(t token) {
 		w.end(t.Data)
 	}
 	parent := w.parent()
-	e := element{name: t.Data, start: w.text.Len(), pre: parent.pre || t.Data == "pre" || keepsLines.MatchString(t.attr("style"))}
-	if e.scope = parent.scope; strings.HasPrefix(t.attr("class"), itemClass) {
-		e.scope = "." + t.attr("class") + " "
-	}
-	e.hidden = parent.hidden || w.isHidden(t, "") || e.scope != "" && w.isHidden(t, e.scope)
+	e := element{name: t.Data, start: len(w.text), links: w.links, struckTexts: w.struckTexts}
+	own, selectors := w.styles.enter(t)
+	e.selectors, e.pixels = selectors, own.pixels(parent.pixels)
+	e.smaller = e.pixels > 0 && e.pixels < 0.85*w.pixels
+	e.look = own.look | parent.look&(hidden|struck|keepsLines) | ownLine.when(parent.look&spacesChildren != 0) |
+		hidden.when(slices.Contains(unseenElements, t.Data) || t.has("hidden"))
 	switch href := strings.TrimSpace(t.attr("href")); {
-	case e.hidden:
-	case t.Data == "a" && !strings.HasPrefix(href, "#") && href != noLink:
-		e.href, w.space = href, w.space || strings.HasSuffix(w.text.String(), ")")
-	case t.Data == "td" || t.Data == "th":
-		row := w.text.String()[parent.start:]
-		w.inRow = w.inRow || row != "" && len(row) <= maxRowBytes && !strings.Contains(strings.TrimSpace(row), "\n")
+	case e.look&hidden != 0:
+	case t.Data == "li":
+		w.bullet = parent.counter.bullet(t)
 	case t.Data == "br":
 		w.breaks++
+	case e.omitted():
+	case t.Data == "a":
+		if w.links++; !strings.HasPrefix(href, "#") && href != noLink {
+			e.href, w.space = href, w.space || bytes.HasSuffix(w.text, []byte(")"))
+		}
+	case t.Data == "td" || t.Data == "th":
+		row := w.text[parent.start:]
+		w.inRow = w.inRow || len(row) > 0 && len(row) <= maxRowBytes && !bytes.Contains(bytes.TrimSpace(row), []byte("\n"))
 	case t.Data == "img":
 		w.write(" "+t.attr("alt")+" ", false)
 	case t.Data == "ol":
-		e.number = 1
-	case t.Data == "li" && parent.number > 0:
-		w.bullet = strconv.Itoa(parent.number) + ". "
-		parent.number++
-	case t.Data == "li":
-		w.bullet = "- "
+		e.counter = w.counterOf(t)
 	}
-	w.separate(e)
-	if !slices.Contains(voidElements, t.Data) && (t.Type == html.StartTagToken || !e.hidden) {
-		w.open = append(w.open, e)
-		w.depths[e.name]++
+	w.separate(e, spaceBefore)
+	if slices.Contains(voidElements, t.Data) || t.Type != html.StartTagToken && e.omitted() {
+		w.styles.leave(e.selectors)
+		return
 	}
-}
-
-func (w *textWriter) isHidden(t token, scope string) bool {
-	for class := range strings.FieldsSeq(t.attr("class")) {
-		if w.hides[scope+"."+class] || t.DataAtom != 0 && w.hides[scope+t.Data+"."+class] {
-			return true
-		}
-	}
-	return slices.Contains(unseenElements, t.Data) || hiddenStyle.MatchString(t.attr("style")) ||
-		slices.ContainsFunc(t.Attr, func(a html.Attribute) bool { return a.Key == "hidden" })
+	w.open = append(w.open, e)
+	w.depths[e.name]++
 }
 
 // end ends the innermost element with that name, and those inside it.
@@ -139,34 +139,46 @@ func (w *textWriter) end(name string) {
 		e := *w.parent()
 		w.open = w.open[:len(w.open)-1]
 		w.depths[e.name]--
-		switch label := strings.TrimSpace(w.text.String()[e.start:]); {
+		w.styles.leave(e.selectors)
+		if (e.smaller || e.look&(raised|lowered) != 0) && e.name != "td" && e.name != "th" {
+			w.endScript(e)
+		}
+		switch label := bytes.TrimSpace(w.text[e.start:]); {
 		case e.name == "li":
 			w.bullet = ""
 		case e.name == "tr":
-			w.inRow = w.inRow && w.text.Len() == e.start
-		case e.href == "" || label == e.href:
-		case label == "":
+			w.inRow = w.inRow && len(w.text) == e.start
+		case e.href == "", len(label) == 0 && w.struckTexts > e.struckTexts:
+		case string(label) == e.href:
+			w.afterURL = true
+		case len(label) == 0:
 			w.space = true
 			w.word(e.href)
 			w.space = true
 		default:
-			w.text.WriteString(" (" + e.href + ")")
+			w.text = append(w.text, " ("+e.href+")"...)
 		}
-		w.separate(e)
+		w.separate(e, spaceAfter)
 	}
 }
 
-func (w *textWriter) separate(e element) {
+func (w *textWriter) separate(e element, side look) {
 	switch {
-	case e.hidden:
+	case e.look&hidden != 0:
 	case slices.Contains(paragraphs, e.name):
 		w.breaks = 2
 	case slices.Contains(lineElements, e.name):
 		w.breaks = max(w.breaks, 1)
 	case e.name == "td" || e.name == "th":
 		w.space = true
+	case e.look&ownLine != 0:
+		w.apart = isAlphanumeric
+	case e.look&side != 0 && e.look&(raised|lowered) == 0 && w.apart == nil: // a highlight inside a word also has padding
+		w.apart = unicode.IsDigit
 	}
 }
+
+func isAlphanumeric(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 
 func (w *textWriter) write(text string, pre bool) {
 	for {
@@ -195,12 +207,18 @@ func (w *textWriter) word(s string) {
 	if s == "" || s[0] >= utf8.RuneSelf && strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "" {
 		return
 	}
-	if w.text.Len() > 0 && w.breaks > 0 && !w.inRow {
-		w.text.WriteString("\n\n"[:min(w.breaks, 2)])
-	} else if w.text.Len() > 0 && w.space {
-		w.text.WriteByte(' ')
+	if w.apart != nil || w.afterURL {
+		last, _ := utf8.DecodeLastRune(w.text)
+		first, _ := utf8.DecodeRuneInString(s)
+		w.space = w.space || w.afterURL && isAlphanumeric(first) || w.apart != nil && w.apart(last) && w.apart(first)
+		w.apart, w.afterURL = nil, false
 	}
-	w.text.WriteString(w.bullet)
-	w.text.WriteString(s)
+	if len(w.text) > 0 && w.breaks > 0 && !w.inRow {
+		w.text = append(w.text, "\n\n"[:min(w.breaks, 2)]...)
+	} else if len(w.text) > 0 && w.space {
+		w.text = append(w.text, ' ')
+	}
+	w.text = append(append(w.text, w.bullet...), s...)
+	w.pixels = w.parent().pixels
 	w.space, w.inRow, w.breaks, w.bullet = false, false, 0, ""
 }

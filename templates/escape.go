@@ -51,7 +51,7 @@ func (m markup) escape(s string) string {
 		return slackEscaper.Replace(s)
 	case telegram:
 		return telegramEscaper.Replace(s)
-	case markdown:
+	case markdown, commonMark:
 		return punctuation.ReplaceAllString(s, `\$0`)
 	default:
 		return s
@@ -116,6 +116,11 @@ type output struct {
 	left    *int // of maxRenderedBytes
 	text    []byte
 
+	dialect        markup // of the file, for this job
+	markdownValues []markdownValue
+	// No URL that starts before textEnd is continued. linkEnd is the end of the latest value that is a link.
+	textEnd, linkEnd int
+
 	placed    int // the number of variables whose containing text is known
 	lists     []openList
 	loopStart int // see startLoop
@@ -142,7 +147,11 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 func (o *output) execute(part executor, v *view) (string, error) {
 	buffer, _ := buffers.Get().(*[]byte)
 	o.text, o.job.out = (*buffer)[:0], o
+	o.dialect = o.file.dialect(v.forTelegram)
 	err := part.Execute(o, v)
+	if o.part != "json" {
+		o.endMarkdown(0)
+	}
 	printed := string(o.text)
 	if *buffer, o.text = o.text, nil; !o.job.sensitive && cap(*buffer) <= maxSharedBytes {
 		buffers.Put(buffer)
@@ -192,6 +201,8 @@ func (o *output) literal(p []byte) {
 				o.err = cmp.Or(o.err, o.endAddresses())
 			}
 			o.addresses = nil
+			o.endMarkdown(o.stringStart)
+			o.textEnd, o.linkEnd = len(o.text), 0
 			if o.inString, o.key = false, string(o.text[o.stringStart:]); o.placed < len(o.variables) {
 				o.place(o.decoded(o.stringStart))
 			}
@@ -225,8 +236,15 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		o.literal([]byte(`"`))
 		defer o.literal([]byte(`"`))
 	}
+	o.endLink(s)
 	o.dropScheme(s)
-	switch inURL, query := o.inURL(); {
+	m, item := o.markup(), kind == kindEscaped && o.job.usedItems // a digest's items contain users' text
+	if item && o.file.markup == markdown && m == plain {
+		s = unescape(s)
+	}
+	inURL, query := o.inURL()
+	hasLink := !inURL && strings.Contains(s, "://")
+	switch {
 	case inURL && kind == kindText:
 		if s, err = o.encode(source, o.variable(fixedText, s, plain), query); err != nil {
 			return err
@@ -234,15 +252,15 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	case inURL, kind == kindScalar, kind == kindEncoded:
 		o.variable(fixedText, s, plain)
 	case kind == kindEscaped:
-		s = o.variable(o.kindOf(s), s, o.markup())
+		s = o.variable(o.kindOf(s), s, m)
 	default:
 		s = o.variable(o.kindOf(s), s, plain)
 	}
 	if kind != kindEscaped {
-		s = o.markup().escape(s)
+		s = m.escape(s)
 	}
-	trusted := kind == kindEscaped && !o.job.usedItems // a digest's items contain users' text
-	if inJSON && !trusted && o.markup() == slack && (o.key == "text" || o.key == "pretext") {
+	trusted := kind == kindEscaped && !item
+	if inJSON && !trusted && m == slack && (o.key == "text" || o.key == "pretext") {
 		s = o.withoutMentions(s)
 	}
 	if inJSON && o.file.mail { // headers and addresses
@@ -250,10 +268,34 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	}
 	start := len(o.text)
 	o.append(s)
+	if m == commonMark && !trusted {
+		o.markdownValues = append(o.markdownValues, markdownValue{start: start, end: len(o.text), inURL: inURL, item: item})
+	}
+	switch {
+	case inURL || trusted:
+	case hasLink && !strings.ContainsFunc(strings.TrimSpace(s), unicode.IsSpace):
+		o.linkEnd = len(o.text)
+	case hasLink: // a link at the end of a sentence is not the start of a longer one
+		o.textEnd = len(o.text)
+	}
 	if kind != kindEscaped && o.inAddresses() {
 		o.addresses = append(o.addresses, addressVariable{source, start, len(o.text)})
 	}
 	return nil
+}
+
+// endLink decides whether the next value continues a value that is a link. After a space or punctuation alone, it is text.
+func (o *output) endLink(next string) {
+	if o.linkEnd == 0 || o.linkEnd > len(o.text) {
+		return
+	}
+	between := o.text[o.linkEnd:]
+	o.linkEnd = 0
+	first, _ := utf8.DecodeRuneInString(next)
+	separates := len(between) > 0 && bytes.ContainsAny(between[:1], ",;:!()[]*~'") && !bytes.ContainsAny(between, "/?#=")
+	if separates || len(between) == 0 && unicode.IsSpace(first) {
+		o.textEnd = len(o.text)
+	}
 }
 
 // wordJoiner is invisible.
@@ -290,11 +332,13 @@ func (o *output) append(s string) {
 }
 
 // decoded returns the text from an offset on, which in the part "json" must be within the open string.
-func (o *output) decoded(from int) (s string) {
+func (o *output) decoded(from int) string { return o.decode(o.text[from:]) }
+
+func (o *output) decode(text []byte) (s string) {
 	if o.part != "json" {
-		return string(o.text[from:])
+		return string(text)
 	}
-	_ = json.Unmarshal(slices.Concat([]byte(`"`), o.text[from:], []byte(`"`)), &s) // parseExtra reports invalid JSON
+	_ = json.Unmarshal(slices.Concat([]byte(`"`), text, []byte(`"`)), &s) // parseExtra reports invalid JSON
 	return s
 }
 
@@ -305,10 +349,10 @@ func (o *output) isURL() bool {
 
 // markup returns the markup of the current text. Telegram parses only a message's text, and shows buttons as they are.
 func (o *output) markup() markup {
-	if o.isURL() || slices.Contains(o.path, "reply_markup") {
+	if o.isURL() || slices.Contains(o.path, "reply_markup") || o.file.markup == markdown && !o.isMarkdown() {
 		return plain
 	}
-	return o.file.markup
+	return o.dialect
 }
 
 func (o *output) kindOf(s string) variableKind {
@@ -351,18 +395,37 @@ func (o *output) endList() {
 	}
 	whole := o.decoded(start)
 	kind := listText
-	if list.inURL {
+	if list.inURL && !strings.ContainsAny(whole, " \n") {
 		kind = fixedText
 	}
-	if s := o.variable(kind, whole, o.markup()); s != whole {
+	m := o.markup()
+	if m == commonMark { // its values still have their escapes
+		m = markdown
+	}
+	if s := o.variable(kind, whole, m); s != whole {
 		o.text = o.text[:start]
-		o.append(s + whole[len(strings.TrimRight(whole, " \n")):]) // the text after it may rely on its last line break
+		o.append(s[:commonPrefix(s, whole)])
+		o.cutValues()
+		o.append(s[commonPrefix(s, whole):] + whole[len(strings.TrimRight(whole, " \n")):]) // the text after it may rely on its last line break
+	}
+}
+
+// cutValues forgets what was printed after the end of the text.
+func (o *output) cutValues() {
+	end := len(o.text)
+	o.textEnd, o.linkEnd = min(o.textEnd, end), 0
+	o.markdownValues = slices.DeleteFunc(o.markdownValues, func(v markdownValue) bool { return v.start >= end })
+	if last := len(o.markdownValues) - 1; last >= 0 {
+		o.markdownValues[last].end = min(o.markdownValues[last].end, end)
 	}
 }
 
 // word returns the end of the text that could be the start of a URL, and the text before it.
 func (o *output) word() (before []byte, word string) {
-	recent := o.text[max(len(o.text)-2048, 0):]
+	recent := o.text[max(len(o.text)-2048, o.textEnd):]
+	if o.file.markup == markdown {
+		recent = o.markdownWord(recent)
+	}
 	before = bytes.TrimRightFunc(recent, func(r rune) bool { return !endsURL(r) })
 	return before, string(recent[len(before):])
 }
@@ -391,15 +454,20 @@ func (o *output) encode(source, s string, query bool) (string, error) {
 	case scriptURL.MatchString(word+s) && !scriptURL.MatchString(word):
 		return "", problem(source + " must not be a javascript:, vbscript: or data: URL")
 	}
+	return percentEncode(s, ""), nil
+}
+
+// percentEncode encodes the characters that would end a URL, and some more.
+func percentEncode(s, more string) string {
 	var b strings.Builder
 	for i, c := range []byte(s) {
-		if endsURL(rune(c)) || c == '%' && !percentEscape.MatchString(s[i:]) {
+		if endsURL(rune(c)) || c == '%' && !percentEscape.MatchString(s[i:]) || strings.IndexByte(more, c) >= 0 {
 			fmt.Fprintf(&b, "%%%02X", c)
 		} else {
 			b.WriteByte(c)
 		}
 	}
-	return b.String(), nil
+	return b.String()
 }
 
 func endsURL(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("\"<>|\\`", r) }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -48,12 +49,17 @@ func ellipsisOf(limits size.Format) string {
 	return "…"
 }
 
-// cut is size.Cut for text that may contain the stand-in for an unsubscribe link.
+// cut is size.Excerpt for text that may contain the stand-in for an unsubscribe link.
 func cut(s string, n int, m markup, ellipsis string) string {
-	short, end := size.Cut(s, n, size.Markup(m), ellipsis), 0
-	for end < min(len(short), len(s)) && short[end] == s[end] {
-		end++
+	if m == commonMark {
+		return cutCommonMark(s, n, ellipsis)
 	}
+	shorter := size.Excerpt
+	if strings.Contains(s, noLink) || strings.Contains(s, unfilled) { // the loop below needs a prefix
+		shorter = size.Cut
+	}
+	short := shorter(s, n, size.Markup(m), ellipsis)
+	end := commonPrefix(s, short)
 	for _, standIn := range []string{noLink, unfilled} {
 		from := max(end-len(standIn)+1, 0)
 		if i := strings.Index(s[from:], standIn); i >= 0 && from+i < end {
@@ -61,6 +67,17 @@ func cut(s string, n int, m markup, ellipsis string) string {
 		}
 	}
 	return short
+}
+
+// commonPrefix returns the length of the whole characters with which a and b start.
+func commonPrefix(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	for n > 0 && n < len(a) && !utf8.RuneStart(a[n]) {
+		n--
+	}
+	return n
 }
 
 // A variable is text that is not the template's own.

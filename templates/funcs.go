@@ -145,7 +145,7 @@ func (f *file) truncate(characters int, value any) (any, error) {
 	case utf8.RuneCountInString(s) <= characters, strings.Contains(s, noteMark):
 		return value, nil
 	case rendered:
-		return escaped(cut(s, characters, f.markup, ellipsis)), nil
+		return escaped(cut(s, characters, f.dialect(false), ellipsis)), nil
 	case size.IsLink(s): // the label of a link
 		return string([]rune(s)[:max(characters-utf8.RuneCountInString(ellipsis), 0)]) + ellipsis, nil
 	}

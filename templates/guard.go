@@ -34,7 +34,7 @@ func guard(part string, statements *parse.ListNode) {
 		case *parse.TemplateNode:
 			guardPipe(node.Pipe, false)
 		case *parse.ActionNode:
-			if space := spaceOf(node.Pipe); space != "" && (part == "text" || part == "body") { // as a value, it would continue a URL
+			if space := spaceOf(node.Pipe); space != "" && part != "html" && part != "url" && part != "json" { // as a value, it would continue a URL
 				nodes[len(nodes)-1] = &parse.TextNode{NodeType: parse.NodeText, Pos: node.Pos, Text: []byte(space)}
 			}
 			guardAction(part, node.Pipe)

@@ -74,8 +74,9 @@ func (o *output) dropScheme(value string) {
 	tail := o.text[max(len(o.text)-64, 0):]
 	start := len(o.text) - len(tail) + bytes.LastIndexAny(tail, "hH")
 	inList := len(o.lists) > 0 && o.lists[len(o.lists)-1].start > start
-	if !inList && schemeAhead.Match(tail) && schemes(slices.Concat(usualSchemes, o.job.schemes)).start(value) {
+	if !inList && start >= o.textEnd && schemeAhead.Match(tail) && schemes(slices.Concat(usualSchemes, o.job.schemes)).start(value) {
 		o.text = o.text[:start]
+		o.cutValues()
 	}
 }
 

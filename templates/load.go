@@ -61,7 +61,9 @@ type file struct {
 	limits   size.Format // "" if only a message's members can reveal them
 	mail     bool
 	push     bool
-	parts    map[string]executor
+	// forTelegram is set if its Markdown is Telegram's.
+	forTelegram bool
+	parts       map[string]executor
 	// bare has the parts without the layout, for an item of a combined digest.
 	bare map[string]executor
 	// wrapsText is true if the layout has its own text around the part "text".
@@ -308,6 +310,7 @@ func (l *library) compileParts(name, key string, own, shared trees) (f *file, er
 	if err := checkCalls(own, all, shared); err != nil {
 		return nil, err
 	}
+	f.forTelegram = f.markup == markdown && isForTelegram(base, f.limits, all)
 	f.setVersion(own, shared, all)
 	build := func(f *file) error { return l.buildParts(f, own, shared, all) }
 	if printsMoney(all) {

@@ -95,10 +95,12 @@ type view struct {
 	Subject, Text escaped
 	HTML          htmltemplate.HTML
 
-	job    *job
-	user   user
-	items  []*view
-	shared *sharedPayload // set if Data is shared with other jobs
+	job   *job
+	user  user
+	items []*view
+	// forTelegram is set if the payload has the member "telegram".
+	forTelegram bool
+	shared      *sharedPayload // set if Data is shared with other jobs
 }
 
 func (j *job) view(m templated, scheduledAt time.Time) *view {
@@ -107,7 +109,7 @@ func (j *job) view(m templated, scheduledAt time.Time) *view {
 	if v.Data = m.variables(writable); !writable {
 		v.shared = m.shared
 	}
-	v.items = []*view{v}
+	v.items, v.forTelegram = []*view{v}, m.kept["telegram"] != nil
 	return v
 }
 
@@ -164,7 +166,7 @@ func (v *view) TextFromHTML() (string, error) {
 	} else if err != nil {
 		return "", nil //nolint:nilerr // the part "html" reports it, with its place
 	}
-	return textOf(finishHTML(printed)), nil
+	return j.file.formats().textOf(finishHTML(printed)), nil
 }
 
 func (j *job) find(name string, channel notifyq.Channel, wanted string) (*file, error) {

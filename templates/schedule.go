@@ -32,7 +32,8 @@ func (l *library) check(n notifyq.Notification, m templated, policyZone string) 
 	m.user.ID = cmp.Or(m.user.ID, n.User)
 	key := cacheKey{tenant: n.Tenant, file: f, locale: m.locale, data: m.dataHash(), minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
 	key.policyZone = policyZone
-	if f.limits != unlimited { // kept members count towards the limits, but each browser has its own subscription
+	// Kept members count towards the limits, and reveal Telegram's Markdown. Each browser has its own subscription.
+	if f.limits != unlimited || f.markup == markdown {
 		key.kept = string(m.kept.with(members{"subscription": strconv.AppendBool(nil, m.kept["subscription"] != nil)}).encode())
 	}
 	result, ok := l.cache.get(key, m.user, n.TimeZone)

@@ -89,6 +89,9 @@ func (s *summary) lines(most step) (lines []string) {
 		it.convert(s.dialect)
 		texts := slices.DeleteFunc([]string{string(it.view.Subject), string(it.view.Text)}, func(s string) bool { return s == "" })
 		line := strings.Join(texts, ": ")
+		if len(texts) == 2 && s.dialect == (dialect{markup: markdown}) && withOwnLines(texts[1], true, false) != texts[1] {
+			line = strings.Join(texts, ":\n")
+		}
 		if it.file == nil && most.kinds != 0 {
 			line = cut(line, most.least, s.markup, ellipsisOf(s.limits))
 		}

@@ -213,7 +213,11 @@ func list(texts []string, limit limits, words Words) string {
 		if line = "- " + line; len(line) > limit.line {
 			// The channel's name does not tell whether Slack reads the text.
 			fits := utf8.RuneCountInString(strings.ToValidUTF8(line[:limit.line-len("...")], ""))
-			line = size.Cut(line, fits, size.SlackMarkup, "") + "..."
+			if short := size.Cut(line, fits, size.SlackMarkup, ""); short != "- " {
+				line = short + "..."
+			} else { // it starts with a long link, after which a character may have more bytes
+				line = short + size.Excerpt(line[len(short):], fits/2, size.SlackMarkup, "...")
+			}
 		}
 		if used += len(line) + 1; used > limit.text {
 			break

@@ -78,6 +78,7 @@ func TestSummaryKeepsLinksCharactersAndMarkupWhole(t *testing.T) {
 		`{"text":"` + long + `👩\u200d👩\u200d👧"}`:                                                           long + "...",
 		`{"text":"` + long + `<#C1|all the news>"}`:                                                        long + "...",
 		`{"text":"` + long + `&lt;&lt;&amp;&amp;"}`:                                                        long + "&lt;&lt;...",
+		`{"text":"https://shop.example/` + long + `is down"}`:                                              "... is down",
 		`{"text":"<@U1> &amp; <https://a.example|b>"}`:                                                     "<@U1> &amp; <https://a.example|b>",
 		`{"text":"<b>Can&#39;t</b> <a href='https://a.example'>pay</a>","telegram":{"parse_mode":"HTML"}}`: "Can't pay (https://a.example)",
 		`{"text":"*Paid* 1\\.50","telegram":{"parse_mode":"MarkdownV2"}}`:                                  "Paid 1.50",

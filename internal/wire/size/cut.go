@@ -110,6 +110,50 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 	return kept + keptClosers + ellipsis
 }
 
+// Excerpt is Cut, except that it omits links at the start of s if they leave no room for a word. The ellipsis replaces them.
+func Excerpt(s string, n int, m Markup, ellipsis string) string {
+	const maxLinks = 3 // it bounds the time
+	short := Cut(s, n, m, ellipsis)
+	if short == s || hasWord(short) {
+		return short
+	}
+	for range maxLinks {
+		if s = afterLink(s, m); s == "" {
+			break
+		}
+		if rest := Cut(s, n-utf8.RuneCountInString(ellipsis), m, ellipsis); hasWord(rest) {
+			return ellipsis + rest
+		}
+	}
+	return short
+}
+
+func hasWord(s string) bool {
+	return strings.ContainsFunc(s, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) })
+}
+
+// afterLink returns the text after the link with which s starts, and after the markup around it. Otherwise it returns "".
+func afterLink(s string, m Markup) string {
+	head := s[:min(len(s), 1000)]
+	found := links(head)
+	if len(found) == 0 {
+		return ""
+	}
+	start, end := found[0][0], found[0][1]
+	if end > len(head)-utf8.UTFMax && len(head) < len(s) {
+		end = len(s) - len(strings.TrimLeftFunc(s[end:], func(r rune) bool { return !unicode.IsSpace(r) }))
+	}
+	var open []string
+	i := 0
+	for i < len(s) && (i < end || len(open) > 0) {
+		if i <= start && len(open) == 0 && hasWord(s[:i]) {
+			return ""
+		}
+		i += len(nextToken(s[i:], s[i:], m, &open))
+	}
+	return s[i:]
+}
+
 // nextToken returns the first indivisible part of head, which is a prefix of s, and updates open.
 func nextToken(head, s string, m Markup, open *[]string) (token string) {
 	if tokens[m] != nil && strings.ContainsAny(head[:1], markupCharacters+"!") {

@@ -110,6 +110,9 @@ func FuzzCut(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		s = s[:min(len(s), 100)]
 		for _, m := range []size.Markup{size.Plain, size.SlackMarkup, size.TelegramHTML, size.Markdown} {
+			for n := range len(s) {
+				require.LessOrEqual(t, utf8.RuneCountInString(size.Excerpt(s, n, m, "…")), max(n, 1))
+			}
 			for _, cut := range cuts(t, s, m) {
 				require.True(t, utf8.ValidString(cut) || !utf8.ValidString(s))
 				if m == size.Plain || m == size.SlackMarkup {

@@ -1,0 +1,169 @@
+package templates
+
+import (
+	"cmp"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"golang.org/x/net/html"
+
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+)
+
+const (
+	currencyName = `(?:\p{Sc}|USD|EUR|GBP|CHF|CAD|AUD|NZD|SEK|NOK|DKK|PLN|CZK|HUF|RON|BRL|MXN|INR|CNY|ZAR|SGD|HKD|AED|TRY|` +
+		`[Ee]uros?|[Kk]r\.?|Fr\.|zł|Kč|lei|лв|грн|руб|Rs\.?|TL|RM|元)`
+	// nearby is how many bytes around cents are searched for their price.
+	nearby = 200
+)
+
+var (
+	cents         = lazyregexp.New(`^\d\d(?:$|[^\d.,])`)
+	wholeUnits    = regexp.MustCompile(`(?:(?:^|\PL)(\pL{0,3}\$|` + currencyName + `) ?|^|[^\d.,])(\d+(?:[.,'’ ]\d{3})*)([.,]?)$`)
+	currencyAhead = lazyregexp.New(`^(?:[\s\p{Zs}]|<[^>]*>)*` + currencyName + `(?:$|[^\pL\d])`)
+	scriptNumber  = lazyregexp.New(`^[-+−]?\d+(?:(?:, ?|[-–])\d+)*\)?$`)
+
+	superscripts = strings.NewReplacer(strings.Fields("0 ⁰ 1 ¹ 2 ² 3 ³ 4 ⁴ 5 ⁵ 6 ⁶ 7 ⁷ 8 ⁸ 9 ⁹ + ⁺ - ⁻ − ⁻ ) ⁾")...)
+	subscripts   = strings.NewReplacer(strings.Fields("0 ₀ 1 ₁ 2 ₂ 3 ₃ 4 ₄ 5 ₅ 6 ₆ 7 ₇ 8 ₈ 9 ₉ + ₊ - ₋ − ₋ ) ₎")...)
+)
+
+// endScript rewrites the text of a raised, lowered or smaller element, so that it does not join the number before it.
+func (w *textWriter) endScript(e element) {
+	if len(w.text)-e.start > nearby {
+		return
+	}
+	written := string(w.text[e.start:])
+	s := strings.TrimLeft(written, " \n")
+	space := written[:len(written)-len(s)]
+	if s == "" || e.look&(raised|lowered) == 0 && (space != "" || !cents.MatchString(s)) {
+		return
+	}
+	before := string(w.text[max(e.start-nearby, 0):e.start])
+	if separator, ok := w.centsSeparator(before, s); ok && w.links == e.links && !strings.Contains(space, "\n") {
+		w.text = append(w.text[:e.start], separator+s...)
+		return
+	}
+	if e.look&(raised|lowered) == 0 {
+		return
+	}
+	digits, sign := superscripts, "^"
+	if e.look&raised == 0 {
+		digits, sign = subscripts, "_"
+	}
+	afterDigit := space == "" && strings.TrimRightFunc(before, unicode.IsDigit) != before
+	switch first := []rune(s)[0]; {
+	case s == "TM":
+		s = "™"
+	case scriptNumber.MatchString(s):
+		s = digits.Replace(s)
+	case afterDigit && len(s) == 1 && strings.Contains("knxy", s): // other letters end ordinal numbers
+		s = sign + s
+	case afterDigit && (unicode.IsDigit(first) || strings.ContainsRune("-+−", first)):
+		s = sign + "(" + s + ")"
+	}
+	w.text = append(w.text[:e.start], space+s...)
+}
+
+// centsSeparator reports whether s is the cents of a price that ends before it, and returns what must stand between them.
+func (w *textWriter) centsSeparator(before, s string) (string, bool) {
+	if !cents.MatchString(s) {
+		return "", false
+	}
+	price := wholeUnits.FindStringSubmatch(before)
+	switch {
+	case price == nil, price[1] == "" && !currencyAhead.MatchString(s[2:]+html.UnescapeString(w.rest[:min(len(w.rest), nearby)])):
+		return "", false
+	case price[3] != "":
+		return "", true
+	case strings.Contains(price[2], ","):
+		return ".", true
+	case strings.Contains(price[2], "."):
+		return ",", true
+	}
+	if half, _ := w.formats.number("0.5"); strings.Contains(half, ",") {
+		return ",", true
+	}
+	return ".", true
+}
+
+// A counter numbers the items of a list.
+type counter struct {
+	next, step int    // the step is 0 if the list has no numbers
+	style      string // as in the attribute "type"
+}
+
+var (
+	listStyle  = regexp.MustCompile(`(?i)list-style(?:-type)?\s*:[^;]*?\b(none|disc|circle|square|decimal|(?:lower|upper)-(?:alpha|latin|roman))`)
+	listStyles = map[string]string{
+		"decimal": "1", "lower-alpha": "a", "lower-latin": "a", "upper-alpha": "A", "upper-latin": "A", "lower-roman": "i", "upper-roman": "I",
+	}
+)
+
+func (w *textWriter) counterOf(list token) counter {
+	c := counter{next: 1, step: 1, style: list.attr("type")}
+	if found := listStyle.FindStringSubmatch(list.attr("style")); found != nil {
+		if c.style = listStyles[strings.ToLower(found[1])]; c.style == "" {
+			return counter{}
+		}
+	}
+	if list.has("reversed") {
+		if w.listLengths == nil {
+			w.listLengths = listLengths(w.page)
+		}
+		c.next, c.step = w.listLengths[len(w.rest)], -1
+	}
+	c.set(list.attr("start"))
+	return c
+}
+
+// listLengths returns the number of items in each list, by the length of the page after its start tag.
+func listLengths(page string) map[int]int {
+	lengths, left := map[int]int{}, len(page)
+	var open []int
+	for t := range tokens(page) {
+		switch left -= len(t.raw); {
+		case (t.Data == "ol" || t.Data == "ul") && t.starts():
+			open = append(open, left)
+		case len(open) == 0:
+		case (t.Data == "ol" || t.Data == "ul") && t.Type == html.EndTagToken:
+			open = open[:len(open)-1]
+		case t.Data == "li" && t.starts() && !t.has("hidden") && styleOf(t.attr("style")).look&hidden == 0:
+			lengths[open[len(open)-1]]++
+		}
+	}
+	return lengths
+}
+
+func (c *counter) set(value string) {
+	if n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 32); err == nil {
+		c.next = int(n)
+	}
+}
+
+// bullet returns the start of the next item.
+func (c *counter) bullet(item token) string {
+	if c.step == 0 {
+		return "- "
+	}
+	c.set(item.attr("value"))
+	n, s, style := c.next, "", cmp.Or(item.attr("type"), c.style)
+	switch c.next += c.step; {
+	case n > 0 && strings.EqualFold(style, "a"):
+		for ; n > 0; n = (n - 1) / 26 {
+			s = string(rune('a'+(n-1)%26)) + s
+		}
+	case n > 0 && n < 4000 && strings.EqualFold(style, "i"):
+		numerals := strings.Fields("m cm d cd c xc l xl x ix v iv i")
+		for i, value := range []int{1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1} {
+			s, n = s+strings.Repeat(numerals[i], n/value), n%value
+		}
+	default:
+		s = strconv.Itoa(n)
+	}
+	if style == "A" || style == "I" {
+		s = strings.ToUpper(s)
+	}
+	return s + ". "
+}

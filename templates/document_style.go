@@ -1,0 +1,215 @@
+package templates
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A look is what an element's style means for its text.
+type look uint16
+
+const (
+	hidden look = 1 << iota
+	struck
+	notStruck
+	raised
+	lowered
+	ownLine
+	spaceBefore
+	spaceAfter
+	spacesChildren
+	keepsLines
+)
+
+// A textStyle is the part of an element's CSS that matters to its text.
+type textStyle struct {
+	look
+	fontSize string
+}
+
+var elementStyles = map[string]textStyle{
+	"del": {look: struck}, "s": {look: struck}, "strike": {look: struck}, "sup": {look: raised}, "sub": {look: lowered},
+	"pre": {look: keepsLines}, "button": {look: ownLine}, "select": {look: ownLine}, "textarea": {look: ownLine}, "input": {look: spaceAfter},
+	"small": {fontSize: "smaller"}, "big": {fontSize: "larger"}, "h1": {fontSize: "2em"}, "h2": {fontSize: "1.5em"}, "h3": {fontSize: "1.17em"},
+}
+
+// styleOf reads CSS declarations.
+func styleOf(css string) textStyle {
+	var l look
+	fontSize := ""
+	for declaration := range strings.SplitSeq(css, ";") {
+		property, value, _ := strings.Cut(strings.ToLower(declaration), ":")
+		value, _, _ = strings.Cut(value, "!")
+		property, value = strings.TrimSpace(property), strings.TrimSpace(value)
+		switch property = property[strings.LastIndexAny(property, spaces)+1:]; property {
+		case "display":
+			l |= displays[value]
+		case "visibility":
+			l |= hidden.when(value == "hidden")
+		case "opacity", "max-height":
+			l |= hidden.when(value == "0" || value == "0px")
+		case "text-decoration", "text-decoration-line":
+			l = l&^struck | struck.when(strings.Contains(value, "line-through")) | notStruck
+		case "vertical-align":
+			l |= raised.when(value == "super") | lowered.when(value == "sub")
+		case "font-size":
+			fontSize = value
+		case "margin-left", "padding-left":
+			l |= spaceBefore.when(isPositive(value))
+		case "margin-right", "padding-right":
+			l |= spaceAfter.when(isPositive(value))
+		case "margin", "padding":
+			_, sides, _ := strings.Cut(value, " ")
+			sides, _, _ = strings.Cut(cmp.Or(sides, value), " ")
+			l |= (spaceBefore | spaceAfter).when(isPositive(sides))
+		case "float":
+			l |= ownLine.when(value != "none")
+		case "white-space":
+			l |= keepsLines.when(strings.HasPrefix(value, "pre") || value == "break-spaces")
+		}
+	}
+	return textStyle{l, fontSize}
+}
+
+func isPositive(length string) bool {
+	return strings.ContainsAny(length, "123456789") && length[0] != '-'
+}
+
+const usualPixels = 16
+
+// pixels returns the size of the font.
+func (s textStyle) pixels(inherited float64) float64 {
+	unit := strings.TrimLeft(s.fontSize, "0123456789.")
+	n := 1.0
+	if unit != s.fontSize {
+		n, _ = strconv.ParseFloat(strings.TrimSuffix(s.fontSize, unit), 64) // a malformed size is 0, which is never compared
+	}
+	switch unit {
+	case "px":
+		return n
+	case "pt":
+		return n * 4 / 3
+	case "rem":
+		return n * usualPixels
+	case "em":
+		return n * inherited
+	case "%":
+		return n * inherited / 100
+	case "smaller", "small", "x-small", "xx-small":
+		return inherited / 1.2
+	case "larger", "large", "x-large", "xx-large":
+		return inherited * 1.2
+	}
+	return inherited
+}
+
+var displays = map[string]look{
+	"none": hidden, "block": ownLine, "table-cell": ownLine, "table-row": ownLine, "list-item": ownLine,
+	"flex": ownLine | spacesChildren, "grid": ownLine | spacesChildren, "inline-flex": spacesChildren,
+}
+
+func (l look) when(condition bool) look {
+	if condition {
+		return l
+	}
+	return 0
+}
+
+// with adds a style of higher priority.
+func (s textStyle) with(other textStyle) textStyle {
+	return textStyle{s.look&^struck.when(other.look&notStruck != 0) | other.look, cmp.Or(other.fontSize, s.fontSize)}
+}
+
+// These keep the time for a page linear.
+const (
+	maxRules     = 64 // with the same last selector
+	maxAncestors = 8
+)
+
+// A rule gives a style to an element that is inside others.
+type rule struct {
+	ancestors []string
+	style     textStyle
+}
+
+// cascade knows the selectors p, .a, p.a, #a and p#a, and their descendants.
+type cascade struct {
+	rules map[string][]rule // by the last selector
+	open  map[string]int    // the number of open elements, for the selectors that are ancestors
+}
+
+// read skips media queries.
+func (s *cascade) read(css string) {
+	depth := 0
+	for text := range strings.SplitSeq(cssComment.ReplaceAllString(css, ""), "}") {
+		depth += strings.Count(text, "{")
+		if selectors, css, _ := strings.Cut(text, "{"); depth == 1 {
+			s.add(selectors[strings.LastIndexByte(selectors, ';')+1:], styleOf(css))
+		}
+		depth = max(depth-1, 0)
+	}
+}
+
+func (s *cascade) add(selectors string, given textStyle) {
+	for selector := range strings.SplitSeq(selectors, ",") {
+		path := strings.Fields(strings.ReplaceAll(selector, ">", " "))
+		last := len(path) - 1
+		if given == (textStyle{}) || last < 0 || last > maxAncestors || len(s.rules[path[last]]) == maxRules {
+			continue
+		}
+		r := rule{path[:last], given}
+		// A child selector would also match deeper elements here, whose text must not be lost.
+		r.style.look &^= hidden.when(strings.Contains(selector, ">"))
+		s.rules[path[last]] = append(s.rules[path[last]], r)
+		for _, ancestor := range path[:last] {
+			s.open[ancestor] += 0
+		}
+	}
+}
+
+// enter returns an element's style, and the selectors that leave needs.
+func (s *cascade) enter(t token) (own textStyle, entered []string) {
+	own = elementStyles[t.Data]
+	for _, selector := range s.selectors(t) {
+		for _, r := range s.rules[selector] {
+			if !slices.ContainsFunc(r.ancestors, func(ancestor string) bool { return s.open[ancestor] == 0 }) {
+				own = own.with(r.style)
+			}
+		}
+		if _, isAncestor := s.open[selector]; isAncestor {
+			entered = append(entered, selector)
+		}
+	}
+	for _, selector := range entered {
+		s.open[selector]++
+	}
+	return own.with(styleOf(t.attr("style"))), entered
+}
+
+func (s *cascade) leave(entered []string) {
+	for _, selector := range entered {
+		s.open[selector]--
+	}
+}
+
+// selectors returns those that match an element, the least specific first.
+func (s *cascade) selectors(t token) []string {
+	if len(s.rules) == 0 {
+		return nil
+	}
+	all := append(make([]string, 0, 5), t.Data)
+	add := func(selector string) {
+		if all = append(all, selector); t.DataAtom != 0 { // another name may be very long
+			all = append(all, t.Data+selector)
+		}
+	}
+	for class := range strings.FieldsSeq(t.attr("class")) {
+		add("." + class)
+	}
+	if id := t.attr("id"); id != "" {
+		add("#" + id)
+	}
+	return all
+}

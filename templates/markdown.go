@@ -1,0 +1,407 @@
+package templates
+
+import (
+	"bytes"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+	"github.com/notifyq/notifyq/internal/wire/size"
+)
+
+// Values are printed with Telegram's escapes, which are valid everywhere in MarkdownV2. CommonMark shows them in code and in
+// autolinks. Only the whole text reveals those places, so a second pass rewrites their values.
+
+// commonMark is the markup markdown in a message that is not for Telegram. No file can name it.
+const commonMark markup = "commonmark"
+
+// isForTelegram reports whether a file has Telegram's name or limits, or sets the member "telegram".
+func isForTelegram(base string, limits size.Format, all trees) bool {
+	for _, tree := range all {
+		if all["json"] != nil && telegramMember.MatchString(tree.Root.String()) {
+			return true
+		}
+	}
+	return base == "telegram" || limits == size.Telegram
+}
+
+// dialect tells the two kinds of Markdown apart.
+func (f *file) dialect(forTelegram bool) markup {
+	if f.markup == markdown && !f.forTelegram && !forTelegram {
+		return commonMark
+	}
+	return f.markup
+}
+
+// isMarkdown reports whether the current text of a Markdown file is read as Markdown.
+func (o *output) isMarkdown() bool {
+	member := o.part
+	if o.part == "json" {
+		if member = o.key; len(o.path) > 1 {
+			member = o.path[1]
+		}
+	}
+	switch member {
+	case "subject", "title":
+		return false
+	case "headers", "attachments":
+		return !o.file.mail
+	case "data":
+		return !o.file.push && o.file.limits != size.Inbox
+	}
+	return !slices.Contains(addressMembers, member)
+}
+
+// markdownWord returns the last word of text without its escapes. A link's destination is a word of its own.
+func (o *output) markdownWord(text []byte) []byte {
+	text = text[bytes.LastIndexAny(text, " \n\"`")+1:]
+	if !bytes.Contains(text, []byte(":")) {
+		return text
+	}
+	if o.part == "json" {
+		text = bytes.ReplaceAll(text, []byte(`\\`), []byte(`\`))
+	}
+	return markdownEscape.ReplaceAll(throughDestination.ReplaceAll(text, nil), []byte("$1"))
+}
+
+// A markdownValue is the place of an escaped value in the output.
+type markdownValue struct {
+	start, end int
+	inURL      bool
+	item       bool // it is the rendered content of a digest's item
+	text       string
+}
+
+// endMarkdown rewrites the values in the text that starts at an offset.
+func (o *output) endMarkdown(from int) {
+	values := o.markdownValues
+	if o.markdownValues = nil; len(values) == 0 {
+		return
+	}
+	var source strings.Builder
+	done, kept := from, values[:0]
+	for _, v := range values {
+		source.WriteString(o.decode(o.text[done:v.start]))
+		v.text, done = o.decode(o.text[v.start:v.end]), v.end
+		// An empty value matters only where it separates two delimiters.
+		if v.text != "" || v.start > 0 && o.text[v.start-1] == '`' && bytes.HasPrefix(o.text[v.end:], []byte("`")) {
+			source.WriteString(valueMark)
+			kept = append(kept, v)
+		}
+	}
+	source.WriteString(o.decode(o.text[done:]))
+	if strings.Count(source.String(), valueMark) != len(kept) || o.decoded(from) == "" { // parseExtra refuses such a string
+		return
+	}
+	for i := range o.lists { // a range that started in this text is no longer a piece of one
+		o.lists[i].start = min(o.lists[i].start, from-1)
+	}
+	o.text = o.text[:from]
+	o.append((&markdownWriter{values: kept}).rewrite(source.String()))
+}
+
+var (
+	telegramMember = lazyregexp.New(`"telegram"\s*:`)
+	markdownEscape = regexp.MustCompile(`\\([[:punct:]])`)
+	// throughDestination matches up to the start of the last destination, or its end if it has ended.
+	throughDestination = regexp.MustCompile(`^.*\]\((?:(?:\\.|[^\\()]|\([^()]*\))*\))?`)
+	fenceStart         = regexp.MustCompile("^((?:[ \t>]|[-+*][ \t]|\\d{1,9}[.)][ \t])*)(?:(`{3,})[^`]*|(~{3,}).*)$")
+	blockStart         = lazyregexp.New(`^[ \t]*(?:$|[>#|]|[-+*](?:[ \t]|$)|\d{1,9}[.)]|[-=*_ \t]+$)`)
+	htmlBlockStart     = lazyregexp.New(`(?i)^[ \t>]*<(?:[!?]|/?(?:div|p|pre|table|t[rdh]|[uod]l|li|h[1-6]|blockquote|details|summary|script|style)\b|/?\w+(?:\s[^>]*)?>\s*$)`)
+	autolink           = lazyregexp.New("^(?:[a-zA-Z][a-zA-Z0-9+.-]{1,31}:[^\\x00- <>`\\x7f]*|[\\w.+-]+@[a-zA-Z0-9]+(?:[-.][a-zA-Z0-9]+)*)$")
+	// inertURL matches a piece of a URL in which CommonMark finds no markup.
+	inertURL = lazyregexp.New(`^(?:[-./:?=&%#+,@]|[a-zA-Z0-9]+(?:_+[a-zA-Z0-9]+)*)*$`)
+	bareLink = regexp.MustCompile(`(?:^|\s)https?\\:\\/\\/\S+`)
+)
+
+func unescape(s string) string { return markdownEscape.ReplaceAllString(s, "$1") }
+
+// code is a code span or a fenced block.
+type code struct {
+	start, end int // around its delimiters
+	from, to   int // around its content, which in a block starts with the info string
+	fenced     bool
+	prefix     string // continues the quotes and lists that contain a block
+}
+
+// codeIn returns the code in CommonMark text. Where parsers could disagree it finds none, so values stay escaped.
+func codeIn(s string) (all []code) {
+	paragraph, inHTML := 0, false
+	for at := 0; at < len(s); {
+		line, _, _ := strings.Cut(s[at:], "\n")
+		next := min(at+len(line)+1, len(s))
+		var fence []string
+		if strings.Contains(line, "```") || strings.Contains(line, "~~~") {
+			fence = fenceStart.FindStringSubmatch(line)
+		}
+		inHTML = strings.TrimSpace(line) != "" && (inHTML || htmlBlockStart.MatchString(line))
+		if fence != nil || inHTML || blockStart.MatchString(line) {
+			all, paragraph = appendSpans(all, s[:at], paragraph), at
+		}
+		switch {
+		case inHTML:
+			paragraph = next
+		case fence != nil:
+			block := blockAt(s, at, fence[1], fence[2]+fence[3])
+			if block.to < block.end || block.prefix == "" { // otherwise, its list or quote may end first
+				all = append(all, block)
+			}
+			next, paragraph = block.end, block.end
+		case strings.HasPrefix(strings.TrimLeft(line, " \t>"), "#"): // a heading has one line
+			all, paragraph = appendSpans(all, s[:next], at), next
+		}
+		at = next
+	}
+	return appendSpans(all, s, paragraph)
+}
+
+// blockAt returns the block whose opening fence follows a prefix at an offset. A fence right after a value also closes it.
+func blockAt(s string, at int, prefix, fence string) code {
+	c := code{start: at + len(prefix), from: at + len(prefix) + len(fence), to: len(s), end: len(s), fenced: true}
+	c.prefix = strings.Map(func(r rune) rune {
+		if r == '>' || r == '\t' {
+			return r
+		}
+		return ' '
+	}, prefix)
+	at = c.from
+	for line := range strings.Lines(s[c.from:]) {
+		before, _, found := strings.Cut(line, fence)
+		after := strings.TrimLeft(line[len(before):], fence[:1])
+		alone := strings.Trim(before, " \t>") == "" && len(before) < len(prefix)+4 && strings.TrimSpace(after) == ""
+		if found && at > c.from && (alone || strings.HasSuffix(before, valueMark)) {
+			c.to, c.end = at+len(before), at+len(line)-len(after)
+			break
+		}
+		at += len(line)
+	}
+	return c
+}
+
+// appendSpans appends the code spans of the paragraph that starts at an offset and ends with s.
+func appendSpans(all []code, s string, at int) []code {
+	runs := map[int][]int{} // the offsets of the runs of backticks, by length
+	for i := at; i < len(s); i++ {
+		if n := backticks(s[i:]); n > 0 {
+			runs[n] = append(runs[n], i)
+			i += n
+		}
+	}
+	for len(runs) > 0 && at < len(s) {
+		n := backticks(s[at:])
+		switch closer, _ := slices.BinarySearch(runs[n], at+1); {
+		case s[at] == '\\':
+			at += 2
+		case closer < len(runs[n]):
+			to := runs[n][closer]
+			all, at = append(all, code{start: at, from: at + n, to: to, end: to + n}), to+n
+		default:
+			at += max(n, 1)
+		}
+	}
+	return all
+}
+
+func backticks(s string) int { return len(s) - len(strings.TrimLeft(s, "`")) }
+
+// delimiterFor returns a run of the delimiter's character that is longer than any in the content.
+func delimiterFor(content, delimiter string) string {
+	n, run := len(delimiter), 0
+	for i := range len(content) {
+		if run++; content[i] != delimiter[0] {
+			run = 0
+		}
+		n = max(n, run+1)
+	}
+	return strings.Repeat(delimiter[:1], n)
+}
+
+// markdownWriter puts values in place of the valueMarks of a source.
+type markdownWriter struct {
+	out    strings.Builder
+	values []markdownValue
+	// hasBacktick is set if a value could close a backtick that the source leaves open.
+	hasBacktick bool
+}
+
+func (w *markdownWriter) rewrite(source string) string {
+	w.hasBacktick = slices.ContainsFunc(w.values, func(v markdownValue) bool { return strings.Contains(v.text, "`") })
+	done := 0
+	for _, c := range codeIn(source) {
+		w.prose(source[done:c.start])
+		switch done = c.end; {
+		case !strings.Contains(source[c.from:c.to], valueMark):
+			w.out.WriteString(source[c.start:c.end])
+		case c.fenced:
+			w.block(source, c)
+		default:
+			line := source[strings.LastIndexByte(source[:c.start], '\n')+1:]
+			w.span(source[c.start:c.from], source[c.from:c.to], strings.HasPrefix(strings.TrimLeft(line, " >"), "|"))
+		}
+	}
+	w.prose(source[done:])
+	return w.out.String()
+}
+
+// asTyped fills a piece of the source with its values, which go through a function.
+func (w *markdownWriter) asTyped(source string, change func(string) string) string {
+	pieces := strings.Split(source, valueMark)
+	for i, v := range w.values[:len(pieces)-1] {
+		pieces[i] += change(unescape(v.text))
+	}
+	w.values = w.values[len(pieces)-1:]
+	return strings.Join(pieces, "")
+}
+
+func (w *markdownWriter) span(delimiter, content string, inTable bool) {
+	isPadded := func(s string) bool {
+		return strings.HasPrefix(s, " ") && strings.HasSuffix(s, " ") && strings.Trim(s, " ") != ""
+	}
+	if content = strings.ReplaceAll(content, "\n", " "); isPadded(content) {
+		content = content[1 : len(content)-1]
+	}
+	content = w.asTyped(content, func(s string) string {
+		if inTable {
+			s = strings.ReplaceAll(s, "|", `\|`)
+		}
+		return lineBreak.ReplaceAllString(s, " ")
+	})
+	if content == "" {
+		content = " "
+	} else if isPadded(content) || content[0] == '`' || content[len(content)-1] == '`' {
+		content = " " + content + " "
+	}
+	delimiter = delimiterFor(content, delimiter)
+	w.out.WriteString(delimiter + content + delimiter)
+}
+
+func (w *markdownWriter) block(source string, c code) {
+	fence := source[c.start:c.from]
+	info, content, _ := strings.Cut(source[c.from:c.to], "\n")
+	info = w.asTyped(info, func(s string) string { return strings.ReplaceAll(oneLine(s), fence[:1], "") })
+	lines := strings.Split(content, "\n")
+	if last := len(lines) - 1; c.to < c.end && strings.Trim(lines[last], " \t>") == "" {
+		lines = lines[:last]
+	}
+	for i, line := range lines {
+		if !strings.HasPrefix(line, c.prefix) { // it would end the list or quote
+			line = c.prefix + strings.TrimLeft(line, " >")
+		}
+		lines[i] = "\n" + w.asTyped(line, func(s string) string { return lineBreak.ReplaceAllString(s, "\n"+c.prefix) })
+	}
+	content = strings.Join(lines, "")
+	fence = delimiterFor(content, fence)
+	w.out.WriteString(fence + info + content + "\n" + c.prefix + fence)
+	if rest, _, _ := strings.Cut(source[c.end:], "\n"); strings.TrimSpace(rest) != "" {
+		w.out.WriteString("\n" + c.prefix)
+	}
+}
+
+var strayBacktick = regexp.MustCompile("\\\\.|`")
+
+func (w *markdownWriter) prose(source string) {
+	if w.hasBacktick {
+		source = strayBacktick.ReplaceAllStringFunc(source, func(s string) string { return `\` + s[len(s)-1:] })
+	}
+	inDestination := false
+	for {
+		before, after, found := strings.Cut(source, valueMark)
+		if !found {
+			w.out.WriteString(source)
+			return
+		}
+		if open := strings.LastIndexByte(before, '<'); open >= 0 {
+			if link, rest, ok := w.autolink(source[open+1:]); ok {
+				w.out.WriteString(source[:open+1] + link + ">")
+				source, inDestination = rest, false
+				continue
+			}
+		}
+		opens := strings.LastIndex(before, "](")
+		inDestination = (inDestination || opens >= 0) && !strings.ContainsAny(before[opens+1:], ") \n")
+		w.out.WriteString(before)
+		w.value(inDestination, after)
+		source = after
+	}
+}
+
+// autolink returns the content of the angle brackets that open before source, if it is a harmless link.
+func (w *markdownWriter) autolink(source string) (link, rest string, ok bool) {
+	end := strings.IndexAny(source, "<> \n")
+	if end < 0 || source[end] != '>' {
+		return "", "", false
+	}
+	trial := markdownWriter{values: w.values}
+	link = trial.asTyped(source[:end], func(s string) string { return s })
+	if !autolink.MatchString(link) || !schemes(usualSchemes).allow(link) {
+		return "", "", false
+	}
+	w.values = trial.values
+	return link, source[end+1:], true
+}
+
+// value writes the next value outside code. Links lose their escapes where possible, because chats find no escaped link.
+func (w *markdownWriter) value(inDestination bool, after string) {
+	v := w.values[0]
+	w.values = w.values[1:]
+	s := v.text
+	switch typed := unescape(s); {
+	case v.item:
+		startsLine := w.out.Len() == 0 || strings.HasSuffix(w.out.String(), "\n")
+		s = withOwnLines(s, !startsLine, after != "" && after[0] != '\n')
+	case inDestination && scriptURL.MatchString(typed):
+		s = percentEncode(typed, ":()&*_[]")
+	case (inDestination || v.inURL) && inertURL.MatchString(typed):
+		s = typed
+	case inDestination:
+		s = strings.ReplaceAll(markdown.escape(percentEncode(typed, "")), `\%`, "%")
+	case v.inURL:
+		s = percentEncode(typed, "*_~[]()!;")
+	case strings.Contains(typed, "://") && !strings.HasPrefix(after, "`"): // a chat would take the backtick into the link
+		s = bareLink.ReplaceAllStringFunc(s, func(link string) string {
+			if typed := unescape(link); inertURL.MatchString(strings.TrimSpace(typed)) {
+				return typed
+			}
+			return link
+		})
+	}
+	w.out.WriteString(s)
+}
+
+// withOwnLines separates a fence at either end of s from the text before or after it.
+func withOwnLines(s string, before, after bool) string {
+	all := codeIn(s)
+	if len(all) == 0 {
+		return s
+	}
+	if last := all[len(all)-1]; after && last.fenced && last.end == len(s) {
+		s += "\n"
+	}
+	if before && all[0].fenced && !strings.Contains(s[:all[0].start], "\n") {
+		s = "\n" + s
+	}
+	return s
+}
+
+// cutCommonMark keeps or omits each piece of code as a whole, because its content is not escaped.
+func cutCommonMark(s string, n int, ellipsis string) string {
+	var b strings.Builder
+	done := 0
+	for _, c := range codeIn(s) {
+		if c.fenced { // nothing may follow on the line of its fence
+			c.end = min(c.end+1, len(s))
+		}
+		// Cut never splits the label of a link.
+		b.WriteString(s[done:c.start] + "[" + strings.Repeat("-", utf8.RuneCountInString(s[c.start:c.end])-2) + "]")
+		done = c.end
+	}
+	if done == 0 {
+		return cut(s, n, markdown, ellipsis)
+	}
+	masked := b.String() + s[done:]
+	short := size.Cut(masked, n, size.Markdown, ellipsis)
+	kept := masked[:commonPrefix(masked, short)]
+	return string([]rune(s)[:utf8.RuneCountInString(kept)]) + short[len(kept):]
+}
