@@ -3,11 +3,9 @@ package message
 import (
 	"errors"
 	"fmt"
-	"mime"
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/wire/addresslist"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -28,9 +26,10 @@ type Address struct {
 }
 
 var (
-	quoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+	quoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "=?", `=\?`) // the last keeps a name from being decoded
 
 	errOneAddress = errors.New("must be one address: local@domain or Name <local@domain>")
+	errName       = errors.New("must have a display name of at most 320 bytes, without control characters")
 )
 
 // String returns a in a form that [ParseAddress] accepts. Non-ASCII names are not encoded.
@@ -47,7 +46,7 @@ func (a Address) String() string {
 
 // ParseAddress parses one address, such as "billing@example.com" or "Billing <billing@example.com>".
 func ParseAddress(s string) (Address, error) {
-	a, err := splitName(s)
+	a, err := splitName(s, mailaddr.Mailbox)
 	if err != nil {
 		return Address{}, &notifyq.InvalidError{Field: "Address", Rule: err.Error()}
 	}
@@ -55,23 +54,26 @@ func ParseAddress(s string) (Address, error) {
 }
 
 // splitName parses an address. Unlike net/mail, it accepts unquoted punctuation, as in "Acme, Inc. <a@example.com>".
-func splitName(s string) (Address, error) {
+func splitName(s string, read mailboxReader) (Address, error) {
 	s = strings.TrimSpace(s)
 	if len(s) > maxAddressTextBytes {
 		return Address{Email: s}.normalize()
 	}
-	var a Address
-	a.Name, a.Email = address.Split(s)
-	if decoded, err := new(mime.WordDecoder).DecodeHeader(a.Name); err == nil && !strings.HasPrefix(s, `"`) {
-		a.Name = decoded
+	if mailaddr.HidesControl(s) && s[0] != '"' {
+		return Address{}, errName
 	}
+	var a Address
+	a.Name, a.Email = read(s)
 	return a.normalize()
 }
+
+// A mailboxReader is mailaddr.Mailbox or mailaddr.Sender.
+type mailboxReader func(text string) (name, address string)
 
 func (a Address) normalize() (Address, error) {
 	name := strings.TrimSpace(a.Name)
 	if len(name) > maxDisplayNameBytes || !mailaddr.IsHeaderSafe(name) {
-		return Address{}, errors.New("must have a display name of at most 320 bytes, without control characters")
+		return Address{}, errName
 	}
 	if strings.Count(a.Email, "@") != 1 {
 		return Address{}, errOneAddress
@@ -81,11 +83,11 @@ func (a Address) normalize() (Address, error) {
 }
 
 // parseAddress parses a JSON string or object that holds one address.
-func parseAddress(field string, value []byte) (a Address, err error) {
+func parseAddress(field string, value []byte, read mailboxReader) (a Address, err error) {
 	switch value[0] {
 	case '"':
 		text, _ := parseString(field, value)
-		a, err = splitName(text)
+		a, err = splitName(text, read)
 	case '{':
 		if a, err = parseAddressObject(field, value); err != nil {
 			return Address{}, err
@@ -121,7 +123,7 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 	switch value[0] {
 	case '[':
 		for i, element := range strictjson.Elements(value) {
-			a, err := parseAddress(fmt.Sprintf("%s[%d]", field, i), element)
+			a, err := parseAddress(fmt.Sprintf("%s[%d]", field, i), element, mailaddr.Mailbox)
 			if err != nil {
 				return nil, err
 			}
@@ -132,7 +134,7 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 	case '"':
 		text, _ := parseString(field, value)
 		for item := range addresslist.Split(text) {
-			a, err := splitName(item)
+			a, err := splitName(item, mailaddr.Mailbox)
 			if err != nil {
 				return nil, invalid(field, err.Error())
 			}
@@ -141,7 +143,7 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 			}
 		}
 	default:
-		a, err := parseAddress(field, value)
+		a, err := parseAddress(field, value, mailaddr.Mailbox)
 		return []Address{a}, err
 	}
 	if len(list) > limit {

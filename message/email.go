@@ -129,7 +129,7 @@ func parseFrom(value []byte) (Address, error) {
 	if isNull(value) || string(value) == `""` {
 		return Address{}, nil
 	}
-	from, err := parseAddress("from", value)
+	from, err := parseAddress("from", value, mailaddr.Sender)
 	if err == nil && !mailaddr.IsASCII(from.Email) {
 		return Address{}, invalid("from", "must be ASCII before the @")
 	}

@@ -58,7 +58,7 @@ func parseSenderEntry(entry string) (string, error) {
 	if !strings.Contains(entry, "@") {
 		return mailaddr.ASCIIDomain(entry)
 	}
-	a, err := splitName(entry)
+	a, err := splitName(entry, mailaddr.Mailbox)
 	return a.Email, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq/internal/base/unicode15"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // Canonical returns the form that all spellings of an address share. Hashes of the result are stored, so it must not change
@@ -43,7 +44,7 @@ func Canonical(channel, text string) string {
 
 // SingleMailbox is like Canonical, but returns "" unless every mail parser would find exactly that address in text.
 func SingleMailbox(text string) string {
-	name, addr := Split(text)
+	name, addr := mailsyntax.Split(text)
 	// Go lowercases U+0130 to i, but IDNA makes it another domain.
 	if valid, err := Email(addr); err != nil || valid != addr || strings.Contains(addr, "\u0130") || strings.ContainsAny(name, "\r\n") {
 		return ""

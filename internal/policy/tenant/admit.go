@@ -2,7 +2,6 @@ package tenant
 
 import (
 	"cmp"
-	"net/mail"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
 
 // Request asks to start one job under its tenant's rate and quota, and its channel's budget.
@@ -51,11 +51,9 @@ func CountsCopies(l *store.TenantLimits, channel string) bool {
 
 // Copies returns the number of a job's distinct cc and bcc addresses, other than its recipient.
 func Copies(job *store.Claimed) int64 {
-	mailbox := func(address string) string {
-		if parsed, err := mail.ParseAddress(address); err == nil {
-			address = parsed.Address
-		}
-		return strings.ToLower(strings.TrimSpace(address))
+	mailbox := func(text string) string {
+		_, address := mailsyntax.Split(strings.TrimSpace(text))
+		return strings.ToLower(address)
 	}
 	seen := map[string]bool{mailbox(job.Recipient): true}
 	for _, address := range suppression.Copies(job.Payload) {

@@ -5,12 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"mime"
 	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/message"
@@ -87,12 +85,9 @@ func PrepareForSMTP(d notifyq.Delivery, sender Sender) (Message, error) {
 }
 
 func parseRecipient(recipient string) (message.Address, error) {
-	name, bare := address.Split(recipient)
+	name, bare := mailaddr.Mailbox(recipient)
 	if !mailaddr.IsHeaderSafe(name) {
 		return message.Address{}, errors.New("must not have control characters")
-	}
-	if decoded, err := new(mime.WordDecoder).DecodeHeader(name); err == nil && mailaddr.IsHeaderSafe(decoded) {
-		name = decoded
 	}
 	bare, err := mailaddr.Parse(bare)
 	return message.Address{Name: name, Email: bare}, err

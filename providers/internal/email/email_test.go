@@ -1,12 +1,15 @@
 package email
 
 import (
+	"encoding/json"
 	"net/mail"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/message"
 )
 
@@ -61,4 +64,62 @@ func TestOnlyUTF8TextGetsACharset(t *testing.T) {
 		require.Equal(t, c.want, m.Attachments[0].Type, "%q", c.content)
 		require.Equal(t, c.content, string(m.Attachments[0].Content))
 	}
+}
+
+func TestEveryMailboxNameIsReadAlike(t *testing.T) {
+	t.Parallel()
+	for written, want := range map[string]string{
+		`Acme (Billing)`: `Acme (Billing)`, `(Test) Acme`: `(Test) Acme`, `John "JJ" Doe`: `John "JJ" Doe`, `"John "JJ" Doe"`: `John "JJ" Doe`,
+		`"John \"JJ\" Doe"`: `John "JJ" Doe`, `"A" and "B"`: `"A" and "B"`, `Acme, "Best" Inc.`: `Acme, "Best" Inc.`, `12" Records`: `12" Records`,
+		`Acme: Billing`: `Acme: Billing`, `Ann @ Acme`: `Ann @ Acme`, `"b@x.test"`: `b@x.test`, `R\D`: `R\D`, `"R\\D"`: `R\D`, `Müller (Büro)`: `Müller (Büro)`,
+		`=?utf-8?q?J=C3=BCrgen?=`: `Jürgen`, `"=?utf-8?q?J=C3=BCrgen?="`: `Jürgen`, `=?utf-8?q?J=C3=BCrgen?= (Acme), Inc.`: `Jürgen (Acme), Inc.`,
+		`=?windows-1252?Q?O=92Neil?=`: `O’Neil`, `=?ISO-8859-2?Q?=A3ukasz?=`: `Łukasz`, `"=\?utf-8?q?a?="`: `=?utf-8?q?a?=`,
+		`"=?utf-8?q?a=0Ab?="`: `=?utf-8?q?a=0Ab?=`, `"=?utf-8?q?=FC?="`: `=?utf-8?q?=FC?=`,
+	} {
+		mailbox := written + " <a@x.test>"
+		configured, err := ParseSender(mailbox)
+		assert.NoError(t, err, written)
+		payload, err := json.Marshal(map[string]any{"subject": "s", "text": "t", "from": mailbox, "replyTo": []string{mailbox}})
+		require.NoError(t, err)
+		m, err := PrepareForSMTP(notifyq.Delivery{Recipient: mailbox, Payload: payload}, Sender{From: mail.Address{Address: "b@x.test"}})
+		require.NoError(t, err, written)
+		again, err := message.ParseAddress(m.From.String())
+		require.NoError(t, err, written)
+		a := message.Address{Name: want, Email: "a@x.test"}
+		assert.Equal(t, []message.Address{a, a, a, a, a}, []message.Address{{Name: configured.Name, Email: configured.Address}, m.From, m.To, m.ReplyTo[0], again})
+	}
+}
+
+func TestASendersNameMayMentionAnAddress(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{`Acme (help@y.test)`, `"ann@y.test" via Acme`} {
+		mailbox := name + " <a@x.test>"
+		configured, err := ParseSender(mailbox)
+		require.NoError(t, err)
+		assert.Equal(t, mail.Address{Name: name, Address: "a@x.test"}, configured)
+		payload, err := json.Marshal(map[string]any{"subject": "s", "text": "t", "from": mailbox})
+		require.NoError(t, err)
+		senders, err := message.NewSenders(map[string][]string{"x": {"x.test"}, "y": {"y.test"}})
+		require.NoError(t, err)
+		assert.NoError(t, senders.Check("x", payload))
+		assert.ErrorContains(t, senders.Check("y", payload), "allow-list")
+	}
+}
+
+// FuzzSender checks that each sender that net/mail reads is accepted with the same address.
+func FuzzSender(f *testing.F) {
+	for _, name := range []string{`A (b@y.test)`, `"a" "b`, `=?koi8-r?q?=E1?=`, `"a\" <b@y.test>"`, `a (=?utf-8?q?=0A?=)`, `"a" (")`} {
+		f.Add(name)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		mailbox := name + " <a@x.test>"
+		got, err := ParseSender(mailbox)
+		if standard, failed := mail.ParseAddress(mailbox); failed == nil && standard.Address == "a@x.test" && mailaddr.IsHeaderSafe(mailbox+standard.Name) {
+			require.NoError(t, err)
+		}
+		if err == nil {
+			require.Equal(t, "a@x.test", got.Address)
+			require.True(t, mailaddr.IsHeaderSafe(got.Name))
+		}
+	})
 }

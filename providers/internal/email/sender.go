@@ -5,7 +5,6 @@ import (
 	"net/mail"
 	"strings"
 
-	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 	"github.com/notifyq/notifyq/message"
 )
@@ -24,27 +23,22 @@ func ParseSender(s string) (mail.Address, error) {
 	if !mailaddr.IsHeaderSafe(s) {
 		return mail.Address{}, errors.New("must be UTF-8 without control characters")
 	}
-	from, err := mail.ParseAddress(s)
-	if err != nil { // net/mail rejects unquoted punctuation, as in "Shop, Inc. <a@shop.example>"
-		name, bare := address.Split(s)
-		if name == "" || strings.Contains(name, `"`) {
-			return mail.Address{}, errors.New("must be one address, with or without a name")
-		}
-		from = &mail.Address{Name: name, Address: bare}
+	name, bare := mailaddr.Sender(s)
+	if strings.Count(bare, "@") != 1 || s[0] == '"' && strings.Count(s, `"`) == 1 { // a setting's quotes were cut
+		return mail.Address{}, errors.New("must be one address, with or without a name")
 	}
-	// ParseAddress takes the quotes off a quoted local part, which would let it pass the check below.
-	if s != from.Address && !strings.HasSuffix(s, "<"+from.Address+">") {
+	if bare == s && strings.ContainsAny(s, "<>() ") {
 		return mail.Address{}, errors.New("must end in a plain <address>")
 	}
-	addr, err := mailaddr.Parse(from.Address)
+	addr, err := mailaddr.Parse(bare)
 	if err != nil {
 		return mail.Address{}, err
 	}
 	if !mailaddr.IsASCII(addr) {
 		return mail.Address{}, errors.New("must have an ASCII local part")
 	}
-	if !mailaddr.IsHeaderSafe(from.Name) {
+	if mailaddr.HidesControl(s) {
 		return mail.Address{}, errors.New("must not have encoded control characters in the display name")
 	}
-	return mail.Address{Name: from.Name, Address: addr}, nil
+	return mail.Address{Name: name, Address: addr}, nil
 }
