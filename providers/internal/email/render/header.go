@@ -35,7 +35,7 @@ func addressList(list ...message.Address) string {
 		encoded[i] = Address(a)
 		// An encoded word of net/mail can fill a line, which leaves no room for the header's name.
 		if first, _, _ := strings.Cut(encoded[i], " "); strings.HasPrefix(first, "=?") && len("Reply-To: ")+len(first) > lineLength {
-			encoded[i] = encodeHeader(a.Name) + " <" + a.Email + ">"
+			encoded[i] = encodeName(a.Name) + " <" + a.Email + ">"
 		}
 	}
 	return strings.Join(encoded, ", ")
@@ -45,10 +45,17 @@ func addressList(list ...message.Address) string {
 func Address(a message.Address) string {
 	// net/mail leaves "=?" for mail clients to decode, and does not escape a backslash in an encoded word.
 	if strings.Contains(a.Name, "=?") || strings.Contains(a.Name, `\`) && !isPlainHeader(a.Name) {
-		return encodeHeader(a.Name) + " <" + a.Email + ">"
+		return encodeName(a.Name) + " <" + a.Email + ">"
 	}
-	return (&mail.Address{Name: a.Name, Address: a.Email}).String()
+	s := (&mail.Address{Name: a.Name, Address: a.Email}).String()
+	if strings.Contains(s, "?= =?") {
+		return encodeName(a.Name) + " <" + a.Email + ">"
+	}
+	return s
 }
+
+// encodeName ends encoded words at spaces if it can, because some parsers show a space between them.
+func encodeName(name string) string { return encodeWords(name, true) }
 
 // encodedWordBytes is how much text goes into an encoded word. A line with one has at most 76 characters (RFC 2047): 12 are
 // around the base64, and 9 are "Subject: ".
@@ -60,6 +67,10 @@ func encodeHeader(s string) string {
 	if isPlainHeader(s) {
 		return s
 	}
+	return encodeWords(s, false)
+}
+
+func encodeWords(s string, atSpaces bool) string {
 	var words []string
 	for s != "" {
 		end := 0
@@ -69,6 +80,9 @@ func encodeHeader(s string) string {
 				break
 			}
 			end += size
+		}
+		if space := strings.LastIndexByte(s[:end], ' '); atSpaces && space > 0 && end < len(s) {
+			end = space + 1
 		}
 		words = append(words, "=?UTF-8?B?"+base64.StdEncoding.EncodeToString([]byte(s[:end]))+"?=")
 		s = s[end:]

@@ -120,3 +120,20 @@ func TestAttachedEmail(t *testing.T) {
 		require.Contains(t, attach(inner+rest), "application/octet-stream; name=\"a.eml\"\r\nContent-Transfer-Encoding: base64")
 	}
 }
+
+// Some parsers, such as Python's, show a space between the encoded words of a name.
+func TestALongNameIsSplitBetweenItsWords(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string][]string{
+		"株式会社サンプル":                  {"株式会社サンプル"},
+		"Служба поддержки магазина": {"Служба поддержки ", "магазина"},
+	} {
+		var got []string
+		for word := range strings.FieldsSeq(strings.TrimSuffix(Address(message.Address{Name: name, Email: "a@x.test"}), "<a@x.test>")) {
+			decoded, err := new(mime.WordDecoder).Decode(word)
+			require.NoError(t, err)
+			got = append(got, decoded)
+		}
+		require.Equal(t, want, got)
+	}
+}
