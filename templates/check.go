@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"text/template/parse"
 	"time"
 	"unicode"
 
@@ -51,10 +52,11 @@ var (
 )
 
 // Check renders every file with the variables in its directory's sample.json, as scheduling would: with and without an
-// unsubscribe link, and as a digest. It returns its findings in the order of their files. It needs no database.
+// unsubscribe link, and as a digest. It also finds wrong calls and date layouts in the branches that the sample does not reach.
+// It returns its findings in the order of their files. It needs no database.
 func (s *Set) Check() []Finding {
 	// A second copy of the files records the optional variables, so that jobs do not pay for it.
-	c, cfg, supplied := &checker{fs: s.cfg.FS}, s.cfg, map[string]bool{}
+	c, cfg, supplied := &checker{fs: s.cfg.FS, reached: map[*parse.Tree]bool{}, tried: map[string]note{}}, s.cfg, map[string]bool{}
 	cfg.Funcs = map[string]any{"_optional": func(source string, value any, names ...string) any {
 		found := optional(source, value, names...)
 		supplied[source] = supplied[source] || found != nil
@@ -71,9 +73,12 @@ func (s *Set) Check() []Finding {
 	clear(supplied) // loading runs the HTML without variables
 	for _, key := range slices.Sorted(maps.Keys(c.files)) {
 		if path.Dir(key) != combined {
+			before := len(c.findings)
 			c.checkFile(c.files[key])
+			c.inspect(key, c.findings[before:])
 		}
 	}
+	c.inspectUnreached()
 	c.checkSources()
 	warnings := slices.Clone(c.warnings)
 	for _, source := range slices.Sorted(maps.Keys(supplied)) {
@@ -93,6 +98,8 @@ type checker struct {
 	*library
 	fs       fs.FS
 	findings []Finding
+	reached  map[*parse.Tree]bool // by an inspection
+	tried    map[string]note      // the fault of each call
 }
 
 func (c *checker) add(severity slog.Level, name, text string) {

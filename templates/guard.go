@@ -15,7 +15,10 @@ import (
 )
 
 // guards are the functions whose calls guard adds to a template. Their first argument describes the call's place, for errors.
-var guards = template.FuncMap{"_mark": mark, "_present": present, "_list": list, "_printable": printable, "_optional": optional, "_noted": noted}
+var guards = template.FuncMap{
+	"_mark": mark, "_present": present, "_list": list, "_printable": printable, "_optional": optional, "_noted": noted,
+	"_warned": warned,
+}
 
 // guard sends every printed value through a function, as html/template does, so that an author cannot forget to escape one. It
 // also lets conditions read variables that are missing.
@@ -105,6 +108,9 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 		}
 		if function == "money" {
 			pipe.Cmds = slices.Insert(pipe.Cmds, i+1, call("_noted", source, &parse.BoolNode{NodeType: parse.NodeBool, Pos: command.Pos}))
+		}
+		if warning := formatNote(command); warning != "" {
+			pipe.Cmds = slices.Insert(pipe.Cmds, i+1, call("_warned", literal(warning, command)))
 		}
 		if prints && i > 0 {
 			pipe.Cmds = slices.Insert(pipe.Cmds, i, call("_printable", source))

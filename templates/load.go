@@ -70,6 +70,7 @@ type file struct {
 	wrapsText bool
 	// wasText is true if version 0.4.0 sent the part "html" as text, and so accepted jobs without the layout's variables.
 	wasText bool
+	dates   dateCalls
 
 	clarify  cldr.Clarification
 	variants *variants // nil unless it prints money
@@ -312,6 +313,7 @@ func (l *library) compileParts(name, key string, own, shared trees) (f *file, er
 	}
 	f.forTelegram = f.markup == markdown && isForTelegram(base, f.limits, all)
 	f.setVersion(own, shared, all)
+	f.dates = dateCallsIn(all)
 	build := func(f *file) error { return l.buildParts(f, own, shared, all) }
 	if printsMoney(all) {
 		f.variants = &variants{build: build}

@@ -295,7 +295,7 @@ func describe(f *file, err error) error {
 	case found == nil:
 		return fmt.Errorf("%s: cannot be executed", f.path)
 	}
-	at, reason := found[1]+": "+found[2], found[3]
+	at, reason := found[1]+": "+cmp.Or(f.dates.texts[found[1]], found[2]), found[3]
 	switch {
 	case isKnown:
 		return fmt.Errorf("%s %w", at, known)

@@ -2,6 +2,10 @@ package templates
 
 import (
 	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"text/template/parse"
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
@@ -14,7 +18,8 @@ var (
 	// saysUTC matches a layout that names UTC in its own text. The element Z07:00 and words such as "Zeit" do not count.
 	saysUTC = lazyregexp.New(`(^|[^A-Za-z])(UTC|GMT)($|[^A-Za-z])|(^|[^\pL])Z($|[^\pL0])|\+00:?00`)
 	// hasOffset matches a layout that is true in every zone, such as GMT-0700.
-	hasOffset = lazyregexp.New(`[Z-]07|(UTC|GMT) ?[+-]`)
+	hasOffset       = lazyregexp.New(`[Z-]07|(UTC|GMT) ?[+-]`)
+	scheduledFormat = lazyregexp.New(`\.ScheduledAt(\.UTC)?\.Format$`)
 )
 
 // Date formats a time in the zone that inZone chooses. A date without a time is the same in every zone.
@@ -29,6 +34,7 @@ func (v *view) Date(layout string, value any) (string, error) {
 			return "", timeRule
 		}
 	}
+	j.checkLayout(layout)
 	if hasClock {
 		return f.date(j.inZone(t, layout), layout), nil
 	}
@@ -59,3 +65,84 @@ func (j *job) inZone(t time.Time, layout string) time.Time {
 	}
 	return t
 }
+
+// dateCalls is what a file's source shows of its calls of Date.
+type dateCalls struct {
+	// texts has each call by its location. The errors of text/template name only a method, and not its arguments.
+	texts map[string]string
+	// faults has the warning for each literal layout, or "" if it is right.
+	faults map[string]string
+}
+
+func dateCallsIn(all trees) (calls dateCalls) {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		calls.addList(all[name].Root, "")
+	}
+	return calls
+}
+
+// addList also notes where the dot comes from, because {{$.Date "date" .}} names no variable.
+func (c *dateCalls) addList(list *parse.ListNode, within string) {
+	for i := 0; list != nil && i < len(list.Nodes); i++ {
+		node, inner := list.Nodes[i], within
+		c.addPipe(pipeOf(node), within)
+		if node.Type() == parse.NodeWith || node.Type() == parse.NodeRange {
+			inner = " in " + pipeOf(node).String()
+		}
+		c.addList(branchOf(node).List, inner)
+		c.addList(branchOf(node).ElseList, within)
+	}
+}
+
+func (c *dateCalls) addPipe(pipe *parse.PipeNode, within string) {
+	for i := 0; pipe != nil && i < len(pipe.Cmds); i++ {
+		args := pipe.Cmds[i].Args
+		for _, arg := range args {
+			inner, _ := arg.(*parse.PipeNode)
+			c.addPipe(inner, within)
+		}
+		if len(args) < 2 || !strings.HasSuffix(args[0].String(), ".Date") {
+			continue
+		}
+		if c.texts == nil {
+			c.texts, c.faults = map[string]string{}, map[string]string{}
+		}
+		c.texts[location(nil, args[0])] = (&parse.PipeNode{Cmds: pipe.Cmds[:i+1]}).String() + within
+		if layout, ok := args[1].(*parse.StringNode); ok && c.faults[layout.Text] == "" {
+			c.faults[layout.Text] = layoutNote(layout, true)
+		}
+	}
+}
+
+// layoutNote returns the warning for a literal layout, or "".
+func layoutNote(layout *parse.StringNode, hasStyles bool) string {
+	if fault := layoutFault(layout.Text, hasStyles); fault != "" {
+		return location(nil, layout) + ": " + fault
+	}
+	return ""
+}
+
+// checkLayout warns the job of a wrong layout. It does not repeat one that may come from a variable.
+func (j *job) checkLayout(layout string) {
+	fault, isLiteral := j.file.dates.faults[layout]
+	if !isLiteral && layoutFault(layout, true) != "" {
+		fault = j.file.path + `: a variable gave .Date a wrong layout; use a style such as "long date", or a Go layout such as "2 January 2006"`
+	}
+	if fault != "" {
+		j.add(note{text: fault})
+	}
+}
+
+// formatNote returns the warning for a command such as .ScheduledAt.Format "DD.MM.", or "".
+func formatNote(command *parse.CommandNode) string {
+	if len(command.Args) != 2 || !scheduledFormat.MatchString(command.Args[0].String()) {
+		return ""
+	}
+	if layout, ok := command.Args[1].(*parse.StringNode); ok {
+		return layoutNote(layout, false)
+	}
+	return ""
+}
+
+// warned adds a warning to a result.
+func warned(warning, result string) string { return note{text: warning}.String() + result }

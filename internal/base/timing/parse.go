@@ -21,7 +21,7 @@ const (
 	dayPart     = `(?P<day>\d\d?)`
 	clockPart   = `(?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?(?: ?(?P<half>[AP]M))?`
 	// An abbreviation such as CST has several meanings, so it may only accompany an offset.
-	zonePart = ` ?(?:Z|UTC?|GMT|(?:UTC|GMT)(?P<offset>[+-]\d(?::\d\d)?)|` +
+	zonePart = ` ?(?:Z|UTC?|GMT|(?:UTC|GMT)(?P<offset>[+-]\d(?::\d\d)?)|[A-Z]{3,5}(?P<offset>[+-]\d{4})|` +
 		`(?:UTC|GMT|[A-Z]{3,5} )?(?P<offset>[+-]\d\d(?::?\d\d|:\d\d:\d\d)?)(?: [A-Z]{3,5}| [+-]\d\d(?:\d\d)?)?)`
 	// notePart is the zone's name as in Java or JavaScript, or the monotonic clock of Go.
 	notePart = `(?:(?: ?\[[^\[\]]+\])+| \(.+\)| M=[+-][\d.]+)?`
