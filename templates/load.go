@@ -103,7 +103,8 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 		} else if err == nil && (isTemplate(name) || locale.IsCatalogue(name)) {
 			var source []byte
 			source, err = fs.ReadFile(fsys, name)
-			if into[name] = string(source); isTemplate(name) { // a catalogue may be UTF-16
+			into[name] = string(source)
+			if isTemplate(name) { // a catalogue may be UTF-16
 				into[name] = strings.ReplaceAll(strings.TrimPrefix(into[name], "\uFEFF"), "\r\n", "\n")
 			}
 		} else if err == nil {

@@ -157,7 +157,8 @@ func (c *Catalogue) In(wanted ...string) Words {
 func (w Words) find(key string, n *big.Rat) (text string) {
 	for _, tag := range append(slices.Clip(w.tags), "en") {
 		e := cmp.Or(w.catalogue, builtIn()).languages[tag][strings.ToLower(key)]
-		if text = e["other"]; e != nil && n != nil {
+		text = e["other"]
+		if e != nil && n != nil {
 			t, _ := Parse(tag)
 			text = cmp.Or(e[Form(t, n)], text)
 		}

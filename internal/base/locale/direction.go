@@ -45,7 +45,8 @@ func Guess(text, likely string) (dir, tag string) {
 			if strings.IndexFunc(word, func(r rune) bool { return unicode.Is(letters, r) }) < 0 {
 				continue
 			}
-			if lead += 2; code == own {
+			lead += 2
+			if code == own {
 				tag = likely
 			}
 			break
