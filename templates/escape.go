@@ -273,7 +273,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	}
 	switch {
 	case inURL || trusted:
-	case hasLink && !strings.ContainsFunc(strings.TrimSpace(s), unicode.IsSpace):
+	case hasLink && isOnlyURL(s):
 		o.linkEnd = len(o.text)
 	case hasLink: // a link at the end of a sentence is not the start of a longer one
 		o.textEnd = len(o.text)
@@ -282,6 +282,11 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		o.addresses = append(o.addresses, addressVariable{source, start, len(o.text)})
 	}
 	return nil
+}
+
+func isOnlyURL(s string) bool {
+	scheme, rest, _ := strings.Cut(strings.TrimSpace(s), "://")
+	return validScheme.MatchString(scheme) && !strings.ContainsFunc(rest, unicode.IsSpace)
 }
 
 // endLink decides whether the next value continues a value that is a link. After a space or punctuation alone, it is text.

@@ -20,6 +20,7 @@ func TestTextAfterALinkStaysText(t *testing.T) {
 		{`{{.Data.a}}:{{.Data.b}},{{.Data.b}}`, link, "a/b c", link + ":a/b c,a/b c"},
 		{`({{.Data.a}}){{.Data.b}}`, link, "Zoë L", "(" + link + ")Zoë L"},
 		{`{{.Data.a}}/{{.Data.b}}`, "see " + link, "Zoë L", "see " + link + "/Zoë L"},
+		{`{{.Data.a}}{{.Data.b}}`, "見て" + link, "落ちた", "見て" + link + "落ちた"},
 		{`{{.Data.a}}{{.Data.b}}`, "type https://", link, "type https://" + link},
 		{`{{.Data.a}}{{.Data.b}}`, link, "/a b", link + "/a%20b"},
 		{`{{.Data.a}}:80/{{.Data.b}}`, "https://a.example", "a b", "https://a.example:80/a%20b"},

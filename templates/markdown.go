@@ -77,7 +77,7 @@ type markdownValue struct {
 // endMarkdown rewrites the values in the text that starts at an offset.
 func (o *output) endMarkdown(from int) {
 	values := o.markdownValues
-	if o.markdownValues = nil; len(values) == 0 {
+	if o.markdownValues = nil; len(values) == 0 || !bytes.ContainsAny(o.text[from:], "`~<]/") { // it has no code and no link
 		return
 	}
 	var source strings.Builder
