@@ -228,16 +228,18 @@ type markdownWriter struct {
 
 func (w *markdownWriter) rewrite(source string) string {
 	w.hasBacktick = slices.ContainsFunc(w.values, func(v markdownValue) bool { return strings.Contains(v.text, "`") })
-	done := 0
+	done, line := 0, source
 	for _, c := range codeIn(source) {
 		w.prose(source[done:c.start])
+		if i := strings.LastIndexByte(source[done:c.start], '\n'); i >= 0 {
+			line = source[done+i+1:]
+		}
 		switch done = c.end; {
 		case !strings.Contains(source[c.from:c.to], valueMark):
 			w.out.WriteString(source[c.start:c.end])
 		case c.fenced:
 			w.block(source, c)
 		default:
-			line := source[strings.LastIndexByte(source[:c.start], '\n')+1:]
 			w.span(source[c.start:c.from], source[c.from:c.to], strings.HasPrefix(strings.TrimLeft(line, " >"), "|"))
 		}
 	}
