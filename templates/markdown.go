@@ -305,7 +305,7 @@ var strayBacktick = regexp.MustCompile("\\\\.|`")
 
 func (w *markdownWriter) prose(source string) {
 	if w.hasBacktick {
-		source = strayBacktick.ReplaceAllStringFunc(source, func(s string) string { return `\` + s[len(s)-1:] })
+		source = strayBacktick.ReplaceAllStringFunc(source, func(s string) string { return `\` + strings.TrimPrefix(s, `\`) })
 	}
 	inDestination := false
 	for {
