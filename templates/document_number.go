@@ -148,8 +148,10 @@ func (c *counter) bullet(item token) string {
 		return "- "
 	}
 	c.set(item.attr("value"))
-	n, s, style := c.next, "", cmp.Or(item.attr("type"), c.style)
-	switch c.next += c.step; {
+	n, s := c.next, ""
+	style := cmp.Or(item.attr("type"), c.style)
+	c.next += c.step
+	switch {
 	case n > 0 && strings.EqualFold(style, "a"):
 		for ; n > 0; n = (n - 1) / 26 {
 			s = string(rune('a'+(n-1)%26)) + s

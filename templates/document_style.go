@@ -201,7 +201,8 @@ func (s *cascade) selectors(t token) []string {
 	}
 	all := append(make([]string, 0, 5), t.Data)
 	add := func(selector string) {
-		if all = append(all, selector); t.DataAtom != 0 { // another name may be very long
+		all = append(all, selector)
+		if t.DataAtom != 0 { // another name may be very long
 			all = append(all, t.Data+selector)
 		}
 	}

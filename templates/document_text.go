@@ -113,7 +113,8 @@ func (w *textWriter) start(t token) {
 		w.breaks++
 	case e.omitted():
 	case t.Data == "a":
-		if w.links++; !strings.HasPrefix(href, "#") && href != noLink {
+		w.links++
+		if !strings.HasPrefix(href, "#") && href != noLink {
 			e.href, w.space = href, w.space || bytes.HasSuffix(w.text, []byte(")"))
 		}
 	case t.Data == "td" || t.Data == "th":

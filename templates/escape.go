@@ -244,6 +244,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	}
 	inURL, query := o.inURL()
 	hasLink := !inURL && strings.Contains(s, "://")
+	isLink := hasLink && isOnlyURL(s)
 	switch {
 	case inURL && kind == kindText:
 		if s, err = o.encode(source, o.variable(fixedText, s, plain), query); err != nil {
@@ -273,7 +274,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	}
 	switch {
 	case inURL || trusted:
-	case hasLink && isOnlyURL(s):
+	case isLink:
 		o.linkEnd = len(o.text)
 	case hasLink: // a link at the end of a sentence is not the start of a longer one
 		o.textEnd = len(o.text)

@@ -39,7 +39,8 @@ func (f *file) dialect(forTelegram bool) markup {
 func (o *output) isMarkdown() bool {
 	member := o.part
 	if o.part == "json" {
-		if member = o.key; len(o.path) > 1 {
+		member = o.key
+		if len(o.path) > 1 {
 			member = o.path[1]
 		}
 	}
@@ -77,7 +78,8 @@ type markdownValue struct {
 // endMarkdown rewrites the values in the text that starts at an offset.
 func (o *output) endMarkdown(from int) {
 	values := o.markdownValues
-	if o.markdownValues = nil; len(values) == 0 || !bytes.ContainsAny(o.text[from:], "`~<]/") { // it has no code and no link
+	o.markdownValues = nil
+	if len(values) == 0 || !strings.ContainsAny(o.decoded(from), "`~<]/") { // it has no code and no link
 		return
 	}
 	var source strings.Builder
@@ -92,7 +94,7 @@ func (o *output) endMarkdown(from int) {
 		}
 	}
 	source.WriteString(o.decode(o.text[done:]))
-	if strings.Count(source.String(), valueMark) != len(kept) || o.decoded(from) == "" { // parseExtra refuses such a string
+	if strings.Count(source.String(), valueMark) != len(kept) { // parseExtra refuses such a string
 		return
 	}
 	for i := range o.lists { // a range that started in this text is no longer a piece of one
@@ -210,7 +212,8 @@ func backticks(s string) int { return len(s) - len(strings.TrimLeft(s, "`")) }
 func delimiterFor(content, delimiter string) string {
 	n, run := len(delimiter), 0
 	for i := range len(content) {
-		if run++; content[i] != delimiter[0] {
+		run++
+		if content[i] != delimiter[0] {
 			run = 0
 		}
 		n = max(n, run+1)
