@@ -15,8 +15,8 @@ import (
 // maxStandIns limits the variables of a call that is tried, because every combination may be needed.
 const maxStandIns = 3
 
-// standIns has a value of each kind that a built-in function accepts.
-var standIns = []any{1, "EUR", "2030-01-31T08:00:00Z", 1.5, true}
+// standIns has a value of each kind that a built-in function accepts. "%[1]v" is a format for any number of values.
+var standIns = []any{1, "EUR", "2030-01-31T08:00:00Z", 1.5, true, "%[1]v"}
 
 var (
 	viewType = reflect.TypeFor[*view]()

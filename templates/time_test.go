@@ -160,6 +160,7 @@ func TestCheckFindsMistakesThatTheSampleDoesNotReach(t *testing.T) {
 	for _, source := range []string{
 		`{{money .Data.c .Data.v}} {{number .Data.p .Data.v}} {{number 99}} {{plural .Data.n .Data.a .Data.b}} {{.Data.v | truncate 9 | raw}}`,
 		`{{printf "%d %.2f %t" .Data.a .Data.b .Data.c}} {{index .Data "a" "b" 5}} {{slice .Data.l 7}} {{len .Data.l}} {{default "" .Data.v}}`,
+		`{{printf .Data.format .Data.a 5}}`,
 		`{{$c := ""}}{{range .Data.l}}{{if $c}}{{money $c 1}}{{end}}{{$c = .c}}{{end}} {{if eq .Data.v nil}}{{end}}{{or .Data.v nil | print}}`,
 		`{{range $i, $it := .Items}}{{$i}}{{$it.Date "2" .ScheduledAt}}{{.Subject}}{{else}}{{.Locale}}{{end}}{{.User.Unread}}{{.UnsubscribeURL}}`,
 		`{{.ScheduledAt.Year}} {{(.ScheduledAt.AddDate 0 0 1).Format "15:04 MST"}} {{with .Data.o}}{{.Date}}{{else}}{{.Template}}{{end}}`,
