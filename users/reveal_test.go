@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -156,13 +157,32 @@ func TestTimesUseThePolicysZoneInEveryMessageAndItsReveal(t *testing.T) {
 				require.Equal(t, string(d.Payload), string(shown.Message))
 				require.Empty(t, notes)
 			}
-			if c.user == "" { // as 0.5.0 recorded it
+			switch name {
+			case "override":
+				acme.eraseUser("bob")
+				require.Zero(t, a.count("notification_outcomes where rendering::text like '%Tokyo%'"))
+			case "policy", "value": // as 0.5.0 recorded it
 				a.alter("update @notification_outcomes set rendering = (rendering::jsonb - 'policyZone')::json")
 				shown, _ := a.reveal(sent[0].Key)
 				require.Contains(t, string(shown.Message), "08:00 UTC")
 			}
 		})
 	}
+}
+
+func TestAFallbackUsesThePolicysZone(t *testing.T) {
+	t.Parallel()
+	a := newRevealApp(t, users.Via{Channel: push, Fallback: sms, FallbackAfter: time.Minute})
+	a.deploy(map[string]string{"news/sms.tmpl": `{{.Date "15:04 MST" .Data.text}}`})
+	require.NoError(t, a.queue.Policies().Set(t.Context(), "news", notifyq.Policy{TimeZone: "Europe/London"}, op))
+	a.addDevice("ann", "token")
+	a.answer(push, func() error { return notifyq.Permanent(errors.New("refused")) })
+	a.notify(news("2030-07-01T10:00:00+02:00", "ann"))
+	a.run(0)
+	a.run(2 * time.Minute)
+	sent := a.provider.Deliveries()
+	require.NotEmpty(t, sent)
+	require.JSONEq(t, `{"text":"09:00 BST"}`, string(sent[len(sent)-1].Payload))
 }
 
 func TestRevealSaysWhetherTheTemplateChangedSinceSending(t *testing.T) {
