@@ -299,7 +299,7 @@ var timeForm = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d)(:\d\d(?:[.
 // parseTime rejects the zero time, which means "not set".
 func parseTime(text string) (time.Time, bool) {
 	text = strings.TrimSpace(text)
-	t, ok := timing.Parse(text)
+	t, ok := timing.Parse(strings.TrimSuffix(text, ":")) // timeForm accepts the offset +05:
 	if !ok || !timeForm.MatchString(text) {
 		return time.Time{}, false
 	}
