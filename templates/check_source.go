@@ -109,7 +109,8 @@ func (in *inspection) list(list *parse.ListNode, outer bindings) {
 			result = known{kind: elementOf(result.kind)}
 		}
 		for i := 0; pipe != nil && i < len(pipe.Decl); i++ {
-			if inner[pipe.Decl[i].Ident[0]] = (known{}); i == len(pipe.Decl)-1 {
+			inner[pipe.Decl[i].Ident[0]] = known{}
+			if i == len(pipe.Decl)-1 { // an earlier one is a loop's index
 				inner[pipe.Decl[i].Ident[0]] = result
 			}
 		}

@@ -272,7 +272,10 @@ func hasPeriod(layout string) bool {
 
 // meantClock corrects a match of layoutClock.
 func meantClock(m []string, layout string) string {
-	hour, separator, minute, second, fraction, period, offset := m[1], m[2], m[3], m[4], m[5], m[7], m[8]
+	hour, minute := m[1], m[3]
+	separator := m[2]
+	second, fraction := m[4], m[5]
+	period, offset := m[7], m[8]
 	if m[6] != "" {
 		period = m[0][len(m[6]) : len(m[0])-len(m[7])-len(offset)]
 		if hour, minute, _ = strings.Cut(m[6], "."); minute != "" {
@@ -312,7 +315,8 @@ func meantDate(date string) string {
 	n := digitRun().FindAllString(date, 3)
 	separator := date[len(n[0]) : len(n[0])+(len(date)-len(n[0]+n[1]+n[2]))/2]
 	has := func(i int, elements ...string) bool { return slices.Contains(elements, n[i]) }
-	day, month, year := "02", "01", "06"
+	day, month := "02", "01"
+	year := "06"
 	if len(n[1]) == 1 || len(n[0]) == 1 {
 		day, month = "2", "1"
 	}

@@ -83,12 +83,14 @@ func (p timeParts) time() (time.Time, bool) {
 		if hour < 1 || hour > 12 {
 			return time.Time{}, false
 		}
-		if hour %= 12; half == "PM" {
+		hour %= 12
+		if half == "PM" {
 			hour += 12
 		}
 	}
 	zone, ok := fixedZone(p["offset"])
-	day, minute, second := number(p["day"]), number(p["minute"]), number(p["second"])
+	day := number(p["day"])
+	minute, second := number(p["minute"]), number(p["second"])
 	t := time.Date(number(p["year"]), month, day, hour, minute, second, number((p["fraction"] + "000000000")[:9]), zone)
 	// time.Date turns 30 February into a day in March.
 	exists := slices.Equal([]int{int(t.Month()), t.Day(), t.Hour(), t.Minute(), t.Second()}, []int{int(month), day, hour, minute, second})
@@ -102,7 +104,8 @@ func fixedZone(offset string) (*time.Location, bool) {
 	offset = cmp.Or(offset, "+00")
 	digits := strings.ReplaceAll(offset[1:], ":", "")
 	digits = strings.Repeat("0", len(digits)%2) + digits + "0000"
-	hours, minutes, seconds := number(digits[:2]), number(digits[2:4]), number(digits[4:6])
+	hours, minutes := number(digits[:2]), number(digits[2:4])
+	seconds := number(digits[4:6])
 	total := hours*3600 + minutes*60 + seconds
 	if total == 0 {
 		return time.UTC, true
