@@ -41,6 +41,7 @@ type inspection struct {
 	all      trees
 	visited  map[visit]bool
 	ofSample []Finding
+	inUTC    []*parse.StringNode // see labelledUTC
 }
 
 type visit struct {
@@ -99,6 +100,7 @@ func (in *inspection) list(list *parse.ListNode, outer bindings) {
 		return
 	}
 	s := maps.Clone(outer)
+	in.inUTC = append(in.inUTC, labelledUTC(list)...)
 	for _, node := range list.Nodes {
 		pipe := pipeOf(node)
 		result, inner := in.pipe(pipe, s), s
@@ -196,6 +198,8 @@ func (in *inspection) member(of reflect.Type, name string, args []known, whole p
 		in.try("$.Date", args, whole)
 		in.checkLayout(args[0], true, whole)
 		return nil
+	case of == timeType && name == "In" && len(args) == 1: // it is no longer in UTC
+		return nil
 	case of == timeType && name == "Format" && len(args) == 1:
 		in.checkLayout(args[0], false, whole)
 	case of == dataType && len(args) > 0:
@@ -233,7 +237,7 @@ func (in *inspection) checkLayout(layout known, isDate bool, whole parse.Node) {
 	}
 	if fault := layoutNote(text, isDate); fault != "" {
 		in.add(slog.LevelWarn, in.file.path, fault)
-	} else if !isDate && showsHour(text.Text) && !saysUTC.MatchString(text.Text) && !hasOffset.MatchString(text.Text) && !strings.Contains(text.Text, "MST") {
+	} else if !isDate && showsHour(text.Text) && !namesZone(text.Text) && !slices.Contains(in.inUTC, text) {
 		in.report(slog.LevelWarn, whole, "prints the time in UTC, and does not say so; use $.Date for the reader's time zone")
 	}
 }
@@ -316,7 +320,7 @@ func (in *inspection) probe(action string, unknown int) (fault note) {
 // probeFault describes one run. The further a call came, the higher is its rank, and the less likely is a stand-in to blame.
 func probeFault(err error, notes []note, action string) (fault note, rank int) {
 	if rule, ok := errors.AsType[problem](err); ok {
-		return note{text: string(rule), refused: true}, 2
+		return note{text: string(rule), refused: !errors.Is(err, decimalNumber)}, 2
 	}
 	if err != nil {
 		reason := "cannot be executed"

@@ -1,9 +1,9 @@
 package templates
 
 import (
-	"encoding/json"
 	"fmt"
 	"math/big"
+	"reflect"
 	"slices"
 	"strings"
 	"text/template"
@@ -28,7 +28,7 @@ type formats struct {
 	language string // "" for English
 	gsm      bool   // the file is for SMS
 	reader   string // the job's locale; only dates know it
-	clarify  cldr.Clarification
+	variant
 }
 
 func (f formats) functions() template.FuncMap {
@@ -89,24 +89,40 @@ func (f formats) money(code string, value any) (string, error) {
 	if n == nil || !n.IsInt() {
 		return "", problem(minorUnitsRule)
 	}
+	if doubt := doubtOf(value); doubt > f.tolerates {
+		return "", doubt
+	}
 	n.Quo(n, number(fmt.Sprint("1e", digits)))
-	return unitsNote(value) + f.amount(n, digits, code), checkDigits(n, digits)
+	return f.amount(n, digits, code), checkDigits(n, digits)
 }
 
-// unitsNote reports a whole number that was written with decimals, and so is probably in major units. Some encoders write every
-// number that way, but none quotes it.
-func unitsNote(value any) string {
-	switch value := value.(type) {
-	case string:
-		if strings.Contains(value, ".") {
-			return note{text: minorUnitsRule, refused: true}.String()
-		}
-	case json.Number:
-		if strings.Contains(string(value), ".") {
-			return note{text: "read a number with a decimal point as minor units, such as cents; for major units, use moneyMajor"}.String()
-		}
+// A doubt arises from a whole number that was written with decimals, and so is probably in major units. As an error, it stops a run,
+// which notes it and starts again with a variant that tolerates it.
+type doubt int
+
+const (
+	noDoubt       doubt = iota
+	decimalNumber       // causes a warning, because some encoders write every number that way
+	decimalString       // is refused at scheduling
+)
+
+func doubtOf(value any) doubt {
+	switch {
+	case reflect.ValueOf(value).Kind() != reflect.String || !strings.Contains(fmt.Sprint(value), "."):
+		return noDoubt
+	case isText(value):
+		return decimalString
 	}
-	return ""
+	return decimalNumber
+}
+
+func (d doubt) Error() string { return d.Unwrap().Error() }
+
+func (d doubt) Unwrap() error {
+	if d == decimalString {
+		return problem(minorUnitsRule)
+	}
+	return problem("read a number with a decimal point as minor units, such as cents; for major units, use moneyMajor")
 }
 
 // moneyMajor takes an amount in major units, such as dollars. It shows more decimals than the currency has if the amount needs them.

@@ -36,12 +36,11 @@ func isStyle(layout string) bool { return styles[layout] != style{} }
 func (f formats) styled(t time.Time, s style) string {
 	tag := f.tag()
 	reader, _ := locale.Parse(f.reader)
-	_, _, region := reader.Raw()
 	switch {
 	case reader.IsRoot():
 	case !cldr.SameLanguage(tag, reader):
 		s.width = max(s.width, cldr.Long)
-	case region.IsCountry() || region.IsGroup():
+	case cldr.HasRegion(reader):
 		tag = reader
 	}
 	l := cldr.For(tag)

@@ -305,9 +305,36 @@ func TestForeignMoneyNeverLooksLikeTheReadersOwn(t *testing.T) {
 	assert.Contains(t, string(d.Payload), "US$49.00")
 }
 
+func TestMoneyWithDecimalsIsFoundWhereverItIsUsed(t *testing.T) {
+	set, err := New(Config{FS: fstest.MapFS{
+		"layout.tmpl": {Data: []byte(`{{define "html"}}<main>{{template "content" .}}</main>{{end}}`)},
+		"a/email.tmpl": {Data: []byte(`{{define "subject"}}{{$fee := .Data.fee | money "USD"}}{{slice $fee 1}}{{end}}` +
+			`{{define "text"}}{{.TextFromHTML}}{{end}}{{define "html"}}{{range .Data.prices}}{{money "USD" .}}{{end}}{{end}}`)},
+	}})
+	require.NoError(t, err)
+	payload, err := Payload("a", "en-CA", json.RawMessage(`{"fee":100.0,"prices":["200.00"]}`))
+	require.NoError(t, err)
+	_, err = set.Render(notifyq.Notification{Channel: notifyq.ChannelEmail, Payload: payload})
+	require.ErrorContains(t, err, `money "USD" . in .Data.prices needs a whole number`)
+
+	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload}
+	p, err := set.prepare(&d, nil, nil)
+	require.NoError(t, err)
+	assert.JSONEq(t, `{"subject":"S$1.00","text":"US$2.00","html":"<main>US$2.00</main>"}`, string(d.Payload))
+	require.Len(t, p.notes, 2)
+	assert.Contains(t, p.notes[0].text, `.Data.fee | money "USD" read a number`)
+}
+
+func TestAStyleIgnoresARegionWithoutFormats(t *testing.T) {
+	day := time.Date(2030, time.March, 5, 0, 0, 0, 0, time.UTC)
+	for reader, want := range map[string]string{"en-BR": "05/03/2030", "en": "05/03/2030", "en-US": "3/5/30", "en-AU": "5/3/30"} {
+		assert.Equal(t, want, formats{language: "en-gb", reader: reader}.date(day, "short date"), reader)
+	}
+}
+
 func TestMoneyWithDecimalsIsRefusedOrWarns(t *testing.T) {
 	for _, part := range []string{"text", "html"} {
-		source := `{{define "subject"}}{{slice (money "USD" .Data.float) 1}}{{end}}{{define "` + part + `"}}{{money "USD" .Data.total}}{{end}}`
+		source := `{{define "subject"}}{{slice (money "USD" .Data.whole) 1}}{{end}}{{define "` + part + `"}}{{money "USD" .Data.total}}{{end}}`
 		set, err := New(Config{FS: fstest.MapFS{"a/email.tmpl": {Data: []byte(source)}}})
 		require.NoError(t, err)
 		for _, c := range []struct {
@@ -319,7 +346,7 @@ func TestMoneyWithDecimalsIsRefusedOrWarns(t *testing.T) {
 			{`4900.0`, "$49.00", "read a number with a decimal point as minor units", false},
 			{`"20.00"`, "$0.20", "for major units, such as 19.99, use moneyMajor", true}, // 0.5.0 may have stored it
 		} {
-			data := `{"float":100.0,"total":` + c.total + `}`
+			data := `{"whole":100,"total":` + c.total + `}`
 			_, err := textFor(t, set, notifyq.ChannelEmail, "", data)
 			if c.refused {
 				require.ErrorContains(t, err, `money "USD" .Data.total needs a whole number`)

@@ -39,7 +39,7 @@ func (f *file) functions(own map[string]any) template.FuncMap {
 }
 
 func (f *file) formats() formats {
-	return formats{language: f.language, gsm: f.limits == size.SMS, clarify: f.clarify}
+	return formats{language: f.language, gsm: f.limits == size.SMS, variant: f.variant}
 }
 
 func checkFunctions(own map[string]any) (err error) {

@@ -16,8 +16,7 @@ import (
 
 // guards are the functions whose calls guard adds to a template. Their first argument describes the call's place, for errors.
 var guards = template.FuncMap{
-	"_mark": mark, "_present": present, "_list": list, "_printable": printable, "_optional": optional, "_noted": noted,
-	"_warned": warned,
+	"_mark": mark, "_present": present, "_list": list, "_printable": printable, "_optional": optional, "_warned": warned,
 }
 
 // guard sends every printed value through a function, as html/template does, so that an author cannot forget to escape one. It
@@ -26,6 +25,7 @@ func guard(part string, statements *parse.ListNode) {
 	if statements == nil {
 		return
 	}
+	markUTC(statements)
 	var nodes []parse.Node
 	for _, node := range statements.Nodes {
 		nodes = append(nodes, node)
@@ -68,9 +68,10 @@ func spaceOf(pipe *parse.PipeNode) string {
 
 func guardAction(part string, pipe *parse.PipeNode) {
 	source, last := sourceOf(pipe.Cmds[0]), functionOf(pipe, len(pipe.Cmds)-1)
+	warning := formatNote(pipe.Cmds[len(pipe.Cmds)-1])
 	guardPipe(pipe, false)
-	if last == "money" && len(pipe.Decl) == 0 { // guardPipe has added a call of noted
-		pipe.Cmds[len(pipe.Cmds)-1].Args[2].(*parse.BoolNode).True = true
+	if warning != "" && len(pipe.Decl) == 0 { // only at the end, because another function could cut the note
+		pipe.Cmds = append(pipe.Cmds, call("_warned", literal(warning, pipe)))
 	}
 	switch {
 	case len(pipe.Decl) > 0: // an assignment prints nothing
@@ -105,12 +106,6 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 			default:
 				command.Args[k] = guardArgument(arg, onlyTests(function, k == count-1, tested))
 			}
-		}
-		if function == "money" {
-			pipe.Cmds = slices.Insert(pipe.Cmds, i+1, call("_noted", source, &parse.BoolNode{NodeType: parse.NodeBool, Pos: command.Pos}))
-		}
-		if warning := formatNote(command); warning != "" {
-			pipe.Cmds = slices.Insert(pipe.Cmds, i+1, call("_warned", literal(warning, command)))
 		}
 		if prints && i > 0 {
 			pipe.Cmds = slices.Insert(pipe.Cmds, i, call("_printable", source))

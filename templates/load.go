@@ -15,7 +15,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/cldr"
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
@@ -72,7 +71,7 @@ type file struct {
 	wasText bool
 	dates   dateCalls
 
-	clarify  cldr.Clarification
+	variant
 	variants *variants // nil unless it prints money
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"math/big"
 	"slices"
-	"strings"
 )
 
 // A note reports a fault that does not stop rendering. Template functions cannot reach their job, so they print their notes,
@@ -29,23 +28,6 @@ func (n note) String() string {
 		kind = "r"
 	}
 	return noteMark + hex.EncodeToString([]byte(kind+n.text)) + noteMark
-}
-
-// noted adds the place of a call, which a function cannot know, to the note at the start of its result. A result that is not printed
-// at once loses a mere warning, because the next function could cut it.
-func noted(source string, printed bool, result any) any {
-	s, _ := result.(string)
-	if !strings.HasPrefix(s, noteMark) {
-		return result
-	}
-	var taken job
-	rest := string(taken.takeNotes([]byte(s)))
-	n := taken.notes[0]
-	if !printed && !n.refused {
-		return rest
-	}
-	n.text = source + " " + n.text
-	return n.String() + rest
 }
 
 func (j *job) add(n note) {

@@ -71,6 +71,8 @@ type job struct {
 	dependencies []string // see dependOn
 
 	notes []note
+	// wrongLayouts remembers the result for each layout from a variable, which a loop may repeat many times.
+	wrongLayouts map[string]bool
 	// addressLists has the variables that held one address where they could hold several, for Check.
 	addressLists []string
 	// cutSubject makes scheduling refuse a sensitive message, of which nothing else is ever cut.
@@ -211,6 +213,9 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 		}
 		out := &output{draft: &d, placed: len(d.variables), job: j, part: part, file: f, lengths: most, left: &left}
 		s, err := out.execute(parts[part], v)
+		if doubt, ok := errors.AsType[doubt](err); ok && f.variants != nil {
+			return j.runTolerating(doubt, err, f, parts, v, most)
+		}
 		if err != nil {
 			return draft{}, describe(f, err)
 		}

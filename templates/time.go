@@ -3,6 +3,7 @@ package templates
 import (
 	"cmp"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"text/template/parse"
@@ -16,11 +17,72 @@ const timeRule = problem("needs a time with an offset, such as 2030-01-31T08:00:
 
 var (
 	// saysUTC matches a layout that names UTC in its own text. The element Z07:00 and words such as "Zeit" do not count.
-	saysUTC = lazyregexp.New(`(^|[^A-Za-z])(UTC|GMT)($|[^A-Za-z])|(^|[^\pL])Z($|[^\pL0])|\+00:?00`)
+	saysUTC = lazyregexp.New(`(^|[^A-Za-z])(?i:UTC|GMT)($|[^A-Za-z])|(^|[^\pL])Z($|[^\pL0])|\+00:?00`)
 	// hasOffset matches a layout that is true in every zone, such as GMT-0700.
-	hasOffset       = lazyregexp.New(`[Z-]07|(UTC|GMT) ?[+-]`)
+	hasOffset       = lazyregexp.New(`[Z-]07|(?i:UTC|GMT) ?[+-]`)
 	scheduledFormat = lazyregexp.New(`\.ScheduledAt(\.UTC)?\.Format$`)
+	// utcLabel matches the text after a time if it says UTC. In that text, \x01 stands for another time, and \x00 for any other action.
+	utcLabel   = lazyregexp.New(`^(Z\b|([^\x00\x01\n.(/|]{0,8}\x01)*[\s\pZ(*_,]*(UTC|GMT)($|[^\pL\x00\x01 +-]| ($|[^+-])))`)
+	tagOrSpace = lazyregexp.New(`</?[a-z][^<>]*>|&nbsp;`)
 )
+
+const (
+	// utcMark starts a layout whose result is followed by the text UTC.
+	utcMark = "\x00"
+	// labelNodes is how many statements after a time are searched for that text.
+	labelNodes = 8
+)
+
+func namesZone(layout string) bool {
+	return saysUTC.MatchString(layout) || hasOffset.MatchString(layout) || strings.Contains(layout, "MST")
+}
+
+// printedLayout returns the literal layout of a statement that prints a time, or nil.
+func printedLayout(node parse.Node) (layout *parse.StringNode, method string) {
+	action, ok := node.(*parse.ActionNode)
+	if !ok || len(action.Pipe.Decl) > 0 {
+		return nil, ""
+	}
+	args := action.Pipe.Cmds[len(action.Pipe.Cmds)-1].Args
+	if method = path.Ext(args[0].String()); len(args) > 1 && (method == ".Date" || method == ".Format") {
+		layout, _ = args[1].(*parse.StringNode)
+	}
+	return layout, method
+}
+
+// labelledUTC returns the layouts in statements such as {{.Date "15:04" .Data.start}} UTC.
+func labelledUTC(list *parse.ListNode) (layouts []*parse.StringNode) {
+	for i, node := range list.Nodes {
+		layout, _ := printedLayout(node)
+		if layout == nil || namesZone(layout.Text) {
+			continue
+		}
+		var after strings.Builder
+		for _, next := range list.Nodes[i+1 : min(i+1+labelNodes, len(list.Nodes))] {
+			if text, ok := next.(*parse.TextNode); ok {
+				after.Write(text.Text)
+			} else if other, _ := printedLayout(next); other != nil {
+				after.WriteByte(1)
+			} else {
+				after.WriteByte(0)
+			}
+		}
+		if utcLabel.MatchString(tagOrSpace().ReplaceAllString(after.String(), " ")) {
+			layouts = append(layouts, layout)
+		}
+	}
+	return layouts
+}
+
+// markUTC tells Date which of its results the template calls UTC.
+func markUTC(list *parse.ListNode) {
+	labelled := labelledUTC(list)
+	for _, node := range list.Nodes {
+		if layout, method := printedLayout(node); method == ".Date" && slices.Contains(labelled, layout) {
+			layout.Text = utcMark + layout.Text
+		}
+	}
+}
 
 // Date formats a time in the zone that inZone chooses. A date without a time is the same in every zone.
 func (v *view) Date(layout string, value any) (string, error) {
@@ -34,9 +96,10 @@ func (v *view) Date(layout string, value any) (string, error) {
 			return "", timeRule
 		}
 	}
+	layout, labelled := strings.CutPrefix(layout, utcMark)
 	j.checkLayout(layout)
 	if hasClock {
-		return f.date(j.inZone(t, layout), layout), nil
+		return f.date(j.inZone(t, layout, labelled || saysUTC.MatchString(layout)), layout), nil
 	}
 	printed := f.date(t, layout)
 	if printed != f.date(t.Add(time.Hour), layout) {
@@ -46,9 +109,9 @@ func (v *view) Date(layout string, value any) (string, error) {
 }
 
 // inZone returns t in the job's zone, or else in the policy's, or else with its own offset.
-func (j *job) inZone(t time.Time, layout string) time.Time {
+func (j *job) inZone(t time.Time, layout string, literalUTC bool) time.Time {
 	j.usedZone = true
-	name, literalUTC := j.zone, saysUTC.MatchString(layout)
+	name := j.zone
 	if name == "" && !literalUTC && j.policyZone != nil {
 		name = j.policyZone()
 	}
@@ -61,14 +124,14 @@ func (j *job) inZone(t time.Time, layout string) time.Time {
 	}
 	t = t.In(cmp.Or(zone, t.Location()))
 	if _, offset := t.Zone(); literalUTC && offset != 0 && !hasOffset.MatchString(layout) {
-		j.add(note{text: j.file.path + ": a layout says UTC, but .Date printed the job's own time zone; write MST or Z07:00 instead"})
+		j.add(note{text: j.file.path + ": the template says UTC, but .Date printed the job's own time zone; write MST or Z07:00 instead"})
 	}
 	return t
 }
 
-// dateCalls is what a file's source shows of its calls of Date.
+// dateCalls is what a file's source shows of its calls of Date and money.
 type dateCalls struct {
-	// texts has each call by its location. The errors of text/template name only a method, and not its arguments.
+	// texts has each call by its location. The errors of text/template lack a method's arguments, and a piped value.
 	texts map[string]string
 	// faults has the warning for each literal layout, or "" if it is right.
 	faults map[string]string
@@ -101,13 +164,17 @@ func (c *dateCalls) addPipe(pipe *parse.PipeNode, within string) {
 			inner, _ := arg.(*parse.PipeNode)
 			c.addPipe(inner, within)
 		}
-		if len(args) < 2 || !strings.HasSuffix(args[0].String(), ".Date") {
+		isDate := len(args) >= 2 && strings.HasSuffix(args[0].String(), ".Date")
+		if !isDate && args[0].String() != "money" {
 			continue
 		}
 		if c.texts == nil {
 			c.texts, c.faults = map[string]string{}, map[string]string{}
 		}
 		c.texts[location(nil, args[0])] = (&parse.PipeNode{Cmds: pipe.Cmds[:i+1]}).String() + within
+		if !isDate {
+			continue
+		}
 		if layout, ok := args[1].(*parse.StringNode); ok && c.faults[layout.Text] == "" {
 			c.faults[layout.Text] = layoutNote(layout, true)
 		}
@@ -125,12 +192,24 @@ func layoutNote(layout *parse.StringNode, hasStyles bool) string {
 // checkLayout warns the job of a wrong layout. It does not repeat one that may come from a variable.
 func (j *job) checkLayout(layout string) {
 	fault, isLiteral := j.file.dates.faults[layout]
-	if !isLiteral && layoutFault(layout, true) != "" {
+	if !isLiteral && j.isWrongLayout(layout) {
 		fault = j.file.path + `: a variable gave .Date a wrong layout; use a style such as "long date", or a Go layout such as "2 January 2006"`
 	}
 	if fault != "" {
 		j.add(note{text: fault})
 	}
+}
+
+func (j *job) isWrongLayout(layout string) bool {
+	wrong, known := j.wrongLayouts[layout]
+	if !known {
+		if j.wrongLayouts == nil {
+			j.wrongLayouts = map[string]bool{}
+		}
+		wrong = layoutFault(layout, true) != ""
+		j.wrongLayouts[layout] = wrong
+	}
+	return wrong
 }
 
 // formatNote returns the warning for a command such as .ScheduledAt.Format "DD.MM.", or "".

@@ -161,6 +161,7 @@ func TestCheckFindsMistakesThatTheSampleDoesNotReach(t *testing.T) {
 		`{{money .Data.c .Data.v}} {{number .Data.p .Data.v}} {{number 99}} {{plural .Data.n .Data.a .Data.b}} {{.Data.v | truncate 9 | raw}}`,
 		`{{printf "%d %.2f %t" .Data.a .Data.b .Data.c}} {{index .Data "a" "b" 5}} {{slice .Data.l 7}} {{len .Data.l}} {{default "" .Data.v}}`,
 		`{{printf .Data.format .Data.a 5}}`,
+		`{{.ScheduledAt.Format "15:04"}} UTC {{(.ScheduledAt.In .Data.zone).Format "15:04"}}`,
 		`{{$c := ""}}{{range .Data.l}}{{if $c}}{{money $c 1}}{{end}}{{$c = .c}}{{end}} {{if eq .Data.v nil}}{{end}}{{or .Data.v nil | print}}`,
 		`{{range $i, $it := .Items}}{{$i}}{{$it.Date "2" .ScheduledAt}}{{.Subject}}{{else}}{{.Locale}}{{end}}{{.User.Unread}}{{.UnsubscribeURL}}`,
 		`{{.ScheduledAt.Year}} {{(.ScheduledAt.AddDate 0 0 1).Format "15:04 MST"}} {{with .Data.o}}{{.Date}}{{else}}{{.Template}}{{end}}`,
@@ -225,4 +226,48 @@ func FuzzLayouts(f *testing.F) {
 		set := load(t, "t/push.tmpl", fmt.Sprintf(`x{{.Date %+q .ScheduledAt}}`, layout))
 		send(t, set, notifyq.Delivery{Channel: "PUSH", Payload: payload("t", "", "{}")})
 	})
+}
+
+func TestAWarningIsNoPartOfAResult(t *testing.T) {
+	t.Parallel()
+	const units = "use moneyMajor"
+	for source, c := range map[string]struct{ want, warning string }{
+		`{{slice (money "USD" .Data.v) 1}}`:                             {"49.00", units},
+		`{{money "USD" .Data.v | len}}`:                                 {"6", units},
+		`{{printf "%.3s|%7s" (money "USD" 100) (money "USD" .Data.v)}}`: {"$1.| $49.00", units},
+		`{{if eq (money "USD" .Data.v) "$49.00"}}same{{end}}`:           {"same", units},
+		`{{$total := money "USD" 4900}}{{$total}}`:                      {"$49.00", ""},
+		`{{slice (.ScheduledAt.Format "DD.MM.") 1}}`:                    {"D.MM.", ""},
+	} {
+		sent, warning := prepareSMS(t, source, "4900.00", "", "")
+		assert.JSONEq(t, `{"text":"`+c.want+`"}`, sent, source)
+		assert.Contains(t, warning, c.warning, source)
+	}
+}
+
+func TestTextAfterATimeMaySayUTC(t *testing.T) {
+	t.Parallel()
+	const at = `{{.Date "15:04" .Data.v}}`
+	for source, want := range map[string]string{
+		at + ` UTC`:                                      "08:00 UTC",
+		at + ` (GMT).`:                                   "08:00 (GMT).",
+		at + `Z`:                                         "08:00Z",
+		`<b>` + at + `</b>&nbsp;UTC`:                     "<b>08:00</b>&nbsp;UTC",
+		at + ` to ` + at + ` UTC`:                        "08:00 to 08:00 UTC",
+		`{{.Data.v | $.Date "time"}} UTC`:                "8:00 AM UTC",
+		`{{.Date "15:04 utc" .Data.v}}`:                  "08:00 utc",
+		at + ` Zoom`:                                     "09:00 Zoom",
+		at + ` GMT+1`:                                    "09:00 GMT+1",
+		at + ` (` + at + ` UTC)`:                         "09:00 (08:00 UTC)",
+		at + ` GMT{{.Date "-07" .Data.v}}`:               "09:00 GMT+01",
+		at + `. GMT applies in winter`:                   "09:00. GMT applies in winter",
+		`{{.Date "15:04 MST" .Data.v}} / ` + at + ` UTC`: "09:00 BST / 08:00 UTC",
+	} {
+		sent, warning := prepareSMS(t, source, "2030-07-01T10:00:00+02:00", "", "Europe/London")
+		assert.JSONEq(t, `{"text":"`+want+`"}`, sent, source)
+		assert.Empty(t, warning, source)
+	}
+	sent, warning := prepareSMS(t, at+` UTC`, "2030-07-01T10:00:00+02:00", "Asia/Tokyo", "")
+	assert.JSONEq(t, `{"text":"17:00 UTC"}`, sent)
+	assert.Contains(t, warning, "says UTC")
 }

@@ -1,6 +1,7 @@
 package templates
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"text/template/parse"
@@ -9,11 +10,16 @@ import (
 	"github.com/notifyq/notifyq/internal/base/locale"
 )
 
-// variants are the copies of a file for readers who would misread one of its currency symbols. A template's functions cannot reach
-// their job, so each copy has its own. Only a few symbols are shared, so there are only a few copies.
+// A variant says how a copy of a file prints money. A template's functions cannot reach their job, so each copy has its own.
+type variant struct {
+	clarify   cldr.Clarification // for readers who would misread a currency's symbol
+	tolerates doubt
+}
+
+// variants are the copies of a file. Only a few symbols are shared, so there are only a few.
 type variants struct {
 	build func(*file) error
-	built sync.Map // *file by cldr.Clarification
+	built sync.Map // *file by variant
 }
 
 // forReader returns f, or its variant for the locale wanted.
@@ -25,20 +31,37 @@ func (f *file) forReader(wanted string) (*file, error) {
 	if reader.IsRoot() {
 		return f, nil
 	}
-	clarify := cldr.Clarify(f.formats().tag(), reader)
-	if clarify == f.clarify {
+	return f.with(variant{clarify: cldr.Clarify(f.formats().tag(), reader)})
+}
+
+// with returns a variant of a file that prints money.
+func (f *file) with(v variant) (*file, error) {
+	if v == f.variant {
 		return f, nil
 	}
-	found, ok := f.variants.built.Load(clarify)
+	found, ok := f.variants.built.Load(v)
 	if !ok {
-		variant := *f
-		variant.clarify = clarify
-		if err := f.variants.build(&variant); err != nil {
+		other := *f
+		other.variant = v
+		if err := f.variants.build(&other); err != nil {
 			return nil, err
 		}
-		found, _ = f.variants.built.LoadOrStore(clarify, &variant)
+		found, _ = f.variants.built.LoadOrStore(v, &other)
 	}
 	return found.(*file), nil
+}
+
+// runTolerating notes the error with which a doubt stopped a run, and repeats the run.
+func (j *job) runTolerating(d doubt, stop error, f *file, parts map[string]executor, v *view, most lengths) (draft, error) {
+	j.add(note{text: describe(f, stop).Error(), refused: d == decimalString})
+	tolerant, err := f.with(variant{f.clarify, d})
+	if err != nil {
+		return draft{}, err
+	}
+	if maps.Equal(parts, f.bare) {
+		return j.run(tolerant, tolerant.bare, v, most)
+	}
+	return j.run(tolerant, tolerant.parts, v, most)
 }
 
 func printsMoney(all trees) (found bool) {

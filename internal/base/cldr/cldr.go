@@ -90,6 +90,15 @@ func For(t language.Tag) *Locale {
 	return named("en")
 }
 
+// HasRegion reports whether t names a region for which CLDR has formats in t's language. It has none for English in Brazil.
+func HasRegion(t language.Tag) bool {
+	base, _, region := t.Raw()
+	script, _ := t.Script()
+	anywhere, _ := language.Compose(base, script)
+	usual, _ := anywhere.Region()
+	return region == usual || For(t) != For(anywhere)
+}
+
 // root is the parent of every language.
 const root = "und"
 
@@ -104,8 +113,8 @@ func named(name string) *Locale {
 		l = named(own.Parent).clone()
 	}
 	_ = json.Unmarshal(data, &l)
-	decoded.Store(name, &l)
-	return &l
+	first, _ := decoded.LoadOrStore(name, &l)
+	return first.(*Locale)
 }
 
 // clone lets a child be decoded into the result.
