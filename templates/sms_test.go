@@ -26,6 +26,7 @@ func TestAnSMSIsStraightenedIfThatKeepsItInGSM(t *testing.T) {
 	for _, value := range []string{
 		"O’Neil in Łódź", "O’Neil 👍", "Hawaiʻi’s", // they need UCS-2 anyway
 		"https://a.example/O’Neil", "https://a.example/1–2 it’s", "https://a.example/“b”", "https://a.example/b—now", "o’neil@a.example",
+		"10.0.0.1/a–b", "shop.example?q=a–b", "shop.example#a–b", "in–münchen.example",
 		"see—shop.example", "shop\u200b.example", "\u200b",
 		strings.Repeat("…", 60),         // it would cost more
 		"…" + strings.Repeat("x", 1599), // it would not fit

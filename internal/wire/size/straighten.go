@@ -21,8 +21,8 @@ var straight = []struct{ marks, with string }{
 	{"\u00ad\u200b\u200e\u200f\u202a\u202c\u2060\u2066\u2068\u2069\ufeff", ""}, // invisible in Latin text
 }
 
-// bareHost matches a name such as shop.example, which phones also make a link.
-var bareHost = lazy(`[\w-]+(?:\.[\w-]+)*\.[a-zA-Z][\w-]+`)
+// bareHost matches a name such as shop.example or an IP address, with its path and query. Phones also make that a link.
+var bareHost = lazy(`(?:(?:[\pL\w-]+\.)+\pL[\pL\w-]+|\d+(?:\.\d+){3})(?:[:/?#]\S*[\pL\d])?`)
 
 // Straighten replaces the typographic punctuation of an SMS, so that it is sent in GSM-7. It returns s if the result would
 // still need UCS-2, have more segments or have other links.
