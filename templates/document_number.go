@@ -20,33 +20,33 @@ const (
 )
 
 var (
-	cents         = lazyregexp.New(`^\d\d(?:$|[^\d.,])`)
+	cents         = lazyregexp.New(`^\d\d(?:$|[^\d.,%])`)
 	wholeUnits    = regexp.MustCompile(`(?:(?:^|\PL)(\pL{0,3}\$|` + currencyName + `) ?|^|[^\d.,])(\d+(?:[.,'’ ]\d{3})*)([.,]?)$`)
-	currencyAhead = lazyregexp.New(`^(?:[\s\p{Zs}]|<[^>]*>)*` + currencyName + `(?:$|[^\pL\d])`)
+	currencyAhead = lazyregexp.New(`^(?:[\s\p{Zs}]|<[^>]*>)*` + currencyName + `(?:$|[^\pL\d ]| $| \D)`) // not the next price's
 	scriptNumber  = lazyregexp.New(`^[-+−]?\d+(?:(?:, ?|[-–])\d+)*\)?$`)
 
 	superscripts = strings.NewReplacer(strings.Fields("0 ⁰ 1 ¹ 2 ² 3 ³ 4 ⁴ 5 ⁵ 6 ⁶ 7 ⁷ 8 ⁸ 9 ⁹ + ⁺ - ⁻ − ⁻ ) ⁾")...)
 	subscripts   = strings.NewReplacer(strings.Fields("0 ₀ 1 ₁ 2 ₂ 3 ₃ 4 ₄ 5 ₅ 6 ₆ 7 ₇ 8 ₈ 9 ₉ + ₊ - ₋ − ₋ ) ₎")...)
 )
 
-// endScript rewrites the text of a raised, lowered or smaller element, so that it does not join the number before it.
-func (w *textWriter) endScript(e element) {
-	if len(w.text)-e.start > nearby {
-		return
+// withScript rewrites the end of text, which is a raised, lowered or smaller element, so that it does not join the number before it.
+func (w *textWriter) withScript(text []byte, start int, e element) []byte {
+	if len(text)-start > nearby {
+		return text
 	}
-	written := string(w.text[e.start:])
+	written := string(text[start:])
 	s := strings.TrimLeft(written, " \n")
 	space := written[:len(written)-len(s)]
 	if s == "" || e.look&(raised|lowered) == 0 && (space != "" || !cents.MatchString(s)) {
-		return
+		return text
 	}
-	before := string(w.text[max(e.start-nearby, 0):e.start])
-	if separator, ok := w.centsSeparator(before, s); ok && w.links == e.links && !strings.Contains(space, "\n") {
-		w.text = append(w.text[:e.start], separator+s...)
-		return
+	before := string(text[max(start-nearby, 0):start])
+	touches := space == "" || space == " " && len(s) == 2
+	if separator, ok := w.centsSeparator(before, s); ok && touches && w.links == e.links {
+		return append(text[:start], separator+s...)
 	}
 	if e.look&(raised|lowered) == 0 {
-		return
+		return text
 	}
 	digits, sign := superscripts, "^"
 	if e.look&raised == 0 {
@@ -63,7 +63,7 @@ func (w *textWriter) endScript(e element) {
 	case afterDigit && (unicode.IsDigit(first) || strings.ContainsRune("-+−", first)):
 		s = sign + "(" + s + ")"
 	}
-	w.text = append(w.text[:e.start], space+s...)
+	return append(text[:start], space+s...)
 }
 
 // centsSeparator reports whether s is the cents of a price that ends before it, and returns what must stand between them.

@@ -11,7 +11,9 @@ import (
 type look uint16
 
 const (
-	hidden look = 1 << iota
+	hidden      look = 1 << iota
+	staysHidden      // even if a later rule displays it
+	displayed
 	struck
 	notStruck
 	raised
@@ -41,15 +43,15 @@ func styleOf(css string) textStyle {
 	fontSize := ""
 	for declaration := range strings.SplitSeq(css, ";") {
 		property, value, _ := strings.Cut(strings.ToLower(declaration), ":")
-		value, _, _ = strings.Cut(value, "!")
+		value, _, important := strings.Cut(value, "!")
 		property, value = strings.TrimSpace(property), strings.TrimSpace(value)
 		switch property = property[strings.LastIndexAny(property, spaces)+1:]; property {
 		case "display":
-			l |= displays[value]
+			l |= displays[value] | displayed.when(value != "none") | staysHidden.when(value == "none" && important)
 		case "visibility":
-			l |= hidden.when(value == "hidden")
+			l |= (hidden | staysHidden).when(value == "hidden")
 		case "opacity", "max-height":
-			l |= hidden.when(value == "0" || value == "0px")
+			l |= (hidden | staysHidden).when(value == "0" || value == "0px")
 		case "text-decoration", "text-decoration-line":
 			l = l&^struck | struck.when(strings.Contains(value, "line-through")) | notStruck
 		case "vertical-align":
@@ -119,7 +121,8 @@ func (l look) when(condition bool) look {
 
 // with adds a style of higher priority.
 func (s textStyle) with(other textStyle) textStyle {
-	return textStyle{s.look&^struck.when(other.look&notStruck != 0) | other.look, cmp.Or(other.fontSize, s.fontSize)}
+	undone := struck.when(other.look&notStruck != 0) | hidden.when(other.look&displayed != 0 && s.look&staysHidden == 0)
+	return textStyle{s.look&^undone | other.look, cmp.Or(other.fontSize, s.fontSize)}
 }
 
 // These keep the time for a page linear.

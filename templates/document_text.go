@@ -27,15 +27,15 @@ type element struct {
 	selectors  []string // see cascade.enter
 	look       look     // with what it inherits
 	// pixels is the size of its font, and smaller compares that with the word before it.
-	pixels  float64
-	smaller bool
-	start   int // in the text
-	// The writer's counts at its start.
-	links, struckTexts int
-	counter            counter
+	pixels      float64
+	smaller     bool
+	start       int // in the text
+	struckStart int // in the struck-out text
+	links       int // before its start
+	counter     counter
 }
 
-// omitted reports whether the element's text is left out. Plain text cannot show that something is struck out.
+// omitted reports whether the element's own links and images are left out.
 func (e element) omitted() bool { return e.look&(hidden|struck) != 0 }
 
 // textWriter keeps its own stack, because html.Parse refuses deep nesting and is not linear.
@@ -54,8 +54,9 @@ type textWriter struct {
 	depths     map[string]int // of open elements, by name
 	styles     cascade
 
-	links, struckTexts int
-	listLengths        map[int]int
+	struck      []byte // is not written yet; see endStruck
+	links       int
+	listLengths map[int]int
 }
 
 // textOf is formats.textOf for a page in an unknown language.
@@ -78,13 +79,13 @@ func (f formats) textOf(page string) string {
 		case !parent.omitted():
 			w.write(t.Data, parent.look&keepsLines != 0)
 		case parent.look&hidden == 0:
-			w.struckTexts++
-			w.space = w.space || strings.TrimSpace(t.Data) != t.Data
+			w.strike(t.Data)
 		}
 	}
 	for len(w.open) > 1 {
 		w.end(w.parent().name)
 	}
+	w.endStruck("")
 	return string(w.text)
 }
 
@@ -98,13 +99,18 @@ func (w *textWriter) start(t token) {
 	if t.Data == "a" || w.parent().name == t.Data && slices.Contains([]string{"li", "td", "th", "tr"}, t.Data) {
 		w.end(t.Data)
 	}
+	w.endStruckAt(t.Data)
 	parent := w.parent()
-	e := element{name: t.Data, start: len(w.text), links: w.links, struckTexts: w.struckTexts}
+	e := element{name: t.Data, start: len(w.text), struckStart: len(w.struck), links: w.links}
 	own, selectors := w.styles.enter(t)
 	e.selectors, e.pixels = selectors, own.pixels(parent.pixels)
 	e.smaller = e.pixels > 0 && e.pixels < 0.85*w.pixels
 	e.look = own.look | parent.look&(hidden|struck|keepsLines) | ownLine.when(parent.look&spacesChildren != 0) |
 		hidden.when(slices.Contains(unseenElements, t.Data) || t.has("hidden"))
+	if e.look&(raised|lowered) != 0 && !e.omitted() { // it replaces nothing
+		w.endStruck("")
+		e.start = len(w.text)
+	}
 	switch href := strings.TrimSpace(t.attr("href")); {
 	case e.look&hidden != 0:
 	case t.Data == "li":
@@ -138,18 +144,26 @@ func (w *textWriter) start(t token) {
 func (w *textWriter) end(name string) {
 	for depth := w.depths[name]; depth > 0 && w.depths[name] == depth; {
 		e := *w.parent()
+		w.endStruckAt(e.name)
+		if e.href != "" {
+			w.endStruck("")
+		}
 		w.open = w.open[:len(w.open)-1]
 		w.depths[e.name]--
 		w.styles.leave(e.selectors)
 		if (e.smaller || e.look&(raised|lowered) != 0) && e.name != "td" && e.name != "th" {
-			w.endScript(e)
+			if e.look&struck != 0 {
+				w.struck = w.withScript(w.struck, min(e.struckStart, len(w.struck)), e)
+			} else {
+				w.text = w.withScript(w.text, e.start, e)
+			}
 		}
 		switch label := bytes.TrimSpace(w.text[e.start:]); {
 		case e.name == "li":
 			w.bullet = ""
 		case e.name == "tr":
 			w.inRow = w.inRow && len(w.text) == e.start
-		case e.href == "", len(label) == 0 && w.struckTexts > e.struckTexts:
+		case e.href == "":
 		case string(label) == e.href:
 			w.afterURL = true
 		case len(label) == 0:
@@ -193,7 +207,8 @@ func (w *textWriter) write(text string, pre bool) {
 			return
 		}
 		w.word(text[:end])
-		if w.space = true; pre && text[end] == '\n' {
+		w.space = true
+		if pre && text[end] == '\n' {
 			w.breaks++
 		}
 		_, size := utf8.DecodeRuneInString(text[end:])
@@ -208,6 +223,7 @@ func (w *textWriter) word(s string) {
 	if s == "" || s[0] >= utf8.RuneSelf && strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "" {
 		return
 	}
+	w.endStruck(s)
 	if w.apart != nil || w.afterURL {
 		last, _ := utf8.DecodeLastRune(w.text)
 		first, _ := utf8.DecodeRuneInString(s)
@@ -221,5 +237,53 @@ func (w *textWriter) word(s string) {
 	}
 	w.text = append(append(w.text, w.bullet...), s...)
 	w.pixels = w.parent().pixels
-	w.space, w.inRow, w.breaks, w.bullet = false, false, 0, ""
+	w.space, w.inRow = false, false
+	w.breaks, w.bullet = 0, ""
+}
+
+// strike holds back struck-out text, with the space before it.
+func (w *textWriter) strike(text string) {
+	if w.space {
+		w.struck = append(w.struck, ' ')
+	}
+	w.struck = append(w.struck, text...)
+	w.space = false
+	w.pixels = w.parent().pixels
+}
+
+// endStruck omits struck-out text if the next word replaces it, as in "<s>$30</s> $20". Otherwise the sentence needs it, as in
+// "Was <s>$30</s> now $20", so it is marked.
+func (w *textWriter) endStruck(next string) {
+	if len(w.struck) == 0 {
+		return
+	}
+	whole := string(w.struck)
+	w.struck = w.struck[:0]
+	words := strings.Join(strings.Fields(whole), " ")
+	if words == "" || areAlike(words, next) {
+		w.space = w.space || words != whole
+		return
+	}
+	spaceFollows := w.space || strings.TrimRightFunc(whole, unicode.IsSpace) != whole
+	w.space = strings.TrimLeftFunc(whole, unicode.IsSpace) != whole
+	w.word("~~" + words + "~~")
+	w.space = spaceFollows
+}
+
+// endStruckAt ends struck-out text at a tag that starts a new line or cell.
+func (w *textWriter) endStruckAt(name string) {
+	if len(w.struck) == 0 {
+		return
+	}
+	if name == "br" || name == "td" || name == "th" || slices.Contains(paragraphs, name) || slices.Contains(lineElements, name) {
+		w.endStruck("")
+	}
+}
+
+// areAlike reports whether two texts both start with an amount, or both with a capital letter.
+func areAlike(a, b string) bool {
+	first, _ := utf8.DecodeRuneInString(a)
+	second, _ := utf8.DecodeRuneInString(b)
+	isAmount := func(r rune) bool { return unicode.In(r, unicode.Digit, unicode.Sc) }
+	return isAmount(first) && isAmount(second) || unicode.IsUpper(first) && unicode.IsUpper(second)
 }
