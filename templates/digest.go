@@ -110,6 +110,9 @@ func (j *job) renderDigest(key string, items []item) (members, error) {
 	}
 	if newest.file != nil && !slices.ContainsFunc(items, func(it item) bool { return it.name != newest.name }) {
 		kept := envelope(items, func(it item) members { return it.kept })
+		if mode := membersOf(newest.kept["telegram"])["parse_mode"]; mode != nil && newest.file.markup == markdown {
+			kept["telegram"] = members{"parse_mode": mode}.encode() // without it, Telegram would show the escapes
+		}
 		switch rendered, excess, err := j.fit(newest.file, &whole, kept, digestSteps); {
 		case err != nil && !errors.Is(err, errTooLarge):
 			return nil, err
@@ -180,13 +183,13 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	case !mail:
 		return j.summarize(key, items, limits), nil
 	}
-	rendered, err := j.joinMail(whole, directions, allPlain)
+	rendered, err := j.joinMail(whole, items, directions, allPlain)
 	if errors.Is(err, errTooLarge) {
 		for _, it := range items {
 			it.view.abridge()
 		}
 		j.shortened(size.Excess{Field: "a digest", Rule: "must be at most 10 MiB"})
-		rendered, err = j.joinMail(whole, directions, allPlain)
+		rendered, err = j.joinMail(whole, items, directions, allPlain)
 	}
 	if !hasHTML {
 		delete(rendered, "html")
@@ -236,10 +239,11 @@ func (j *job) shortenItems(items []item, most step) members {
 }
 
 // joinMail renders the built-in digest mail.
-func (j *job) joinMail(whole *view, directions []direction, allPlain bool) (members, error) {
+func (j *job) joinMail(whole *view, items []item, directions []direction, allPlain bool) (members, error) {
 	channel := notifyq.ChannelEmail
-	if directions != nil {
-		channel, whole = sections, asSections(whole, directions)
+	if directions != nil || slices.ContainsFunc(items, item.isMarkdown) {
+		channel = sections
+		whole = asSections(whole, items, directions)
 	}
 	f, err := j.find(combined, channel, j.language)
 	if err != nil {
@@ -298,11 +302,14 @@ func (it item) dialect() (dialect, bool) {
 	return d, named
 }
 
+// isMarkdown reports whether the item's file has that markup. Its subject is then plain, unlike its text.
+func (it item) isMarkdown() bool { return it.file != nil && it.file.markup == markdown }
+
 // convert rewrites the item's texts if they are to be shown in another dialect than their own.
 func (it item) convert(to dialect) {
 	from, known := it.dialect()
 	texts := []*escaped{&it.view.Subject, &it.view.Text}
-	if it.file != nil && it.file.markup == markdown { // its subject is plain
+	if it.isMarkdown() {
 		it.view.Subject, texts = escaped(to.markup.escape(string(it.view.Subject))), texts[1:]
 	}
 	if from == to || !known && to.mode == "" { // the channel would have read a plain payload as markup too

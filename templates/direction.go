@@ -73,14 +73,20 @@ func (d direction) wrap(page htmltemplate.HTML) htmltemplate.HTML {
 	return htmltemplate.HTML(tag+">") + page + "</div>"
 }
 
-// asSections returns whole with items whose HTML has their heading and direction.
-func asSections(whole *view, directions []direction) *view {
+// asSections returns whole with items whose HTML has their heading and any direction. Subject is then only for the text.
+func asSections(whole *view, items []item, directions []direction) *view {
 	sections := *whole
-	sections.items = make([]*view, len(whole.items))
-	for i, v := range whole.items {
-		section := *v
-		heading := "<h2>" + htmltemplate.HTMLEscapeString(string(v.Subject)) + "</h2>"
-		section.HTML = directions[i].wrap(htmltemplate.HTML(heading) + v.HTML)
+	sections.items = make([]*view, len(items))
+	for i, it := range items {
+		section := *it.view
+		heading := "<h2>" + htmltemplate.HTMLEscapeString(string(section.Subject)) + "</h2>"
+		section.HTML = htmltemplate.HTML(heading) + section.HTML
+		if directions != nil {
+			section.HTML = directions[i].wrap(section.HTML)
+		}
+		if it.isMarkdown() {
+			section.Subject = escaped(markdown.escape(string(section.Subject)))
+		}
 		sections.items[i] = &section
 	}
 	return &sections

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	htmltemplate "html/template"
 	"net/url"
+	"path"
 	"reflect"
 	"regexp"
 	"slices"
@@ -238,8 +239,9 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	}
 	o.endLink(s)
 	o.dropScheme(s)
-	m, item := o.markup(), kind == kindEscaped && o.job.usedItems // a digest's items contain users' text
-	if item && o.file.markup == markdown && m == plain {
+	m := o.markup()
+	item := kind == kindEscaped && o.job.usedItems // a digest's items contain users' text
+	if item && o.file.markup == markdown && m == plain && path.Dir(o.file.path) == digestTemplate {
 		s = unescape(s)
 	}
 	inURL, query := o.inURL()
@@ -299,6 +301,9 @@ func (o *output) endLink(next string) {
 	o.linkEnd = 0
 	first, _ := utf8.DecodeRuneInString(next)
 	separates := len(between) > 0 && bytes.ContainsAny(between[:1], ",;:!()[]*~'") && !bytes.ContainsAny(between, "/?#=")
+	if string(between) == ":" && next != "" && strings.Trim(next, "0123456789") == "" { // a port
+		return
+	}
 	if separates || len(between) == 0 && unicode.IsSpace(first) {
 		o.textEnd = len(o.text)
 	}

@@ -24,6 +24,7 @@ func TestTextAfterALinkStaysText(t *testing.T) {
 		{`{{.Data.a}}{{.Data.b}}`, "type https://", link, "type https://" + link},
 		{`{{.Data.a}}{{.Data.b}}`, link, "/a b", link + "/a%20b"},
 		{`{{.Data.a}}:80/{{.Data.b}}`, "https://a.example", "a b", "https://a.example:80/a%20b"},
+		{`{{.Data.a}}:{{8080}}/?q={{.Data.b}}`, "https://a.example", "a&b", "https://a.example:8080/?q=a%26b"},
 		{`{{.Data.a}}?q={{.Data.b}},{{.Data.b}}`, link, " &", link + "?q=%20%26,%20%26"},
 	} {
 		set := load(t, "t/inbox.tmpl", "«title:"+c.source+"»«body:"+c.source+"»")

@@ -46,7 +46,7 @@ func (o *output) isMarkdown() bool {
 	}
 	switch member {
 	case "subject", "title":
-		return false
+		return len(o.path) > 1 // an object with that name may hold Markdown
 	case "headers", "attachments":
 		return !o.file.mail
 	case "data":
@@ -64,7 +64,10 @@ func (o *output) markdownWord(text []byte) []byte {
 	if o.part == "json" {
 		text = bytes.ReplaceAll(text, []byte(`\\`), []byte(`\`))
 	}
-	return markdownEscape.ReplaceAll(throughDestination.ReplaceAll(text, nil), []byte("$1"))
+	if bytes.Contains(text, []byte("](")) { // the expression is slow
+		text = throughDestination.ReplaceAll(text, nil)
+	}
+	return []byte(unescape(string(text)))
 }
 
 // A markdownValue is the place of an escaped value in the output.
@@ -106,19 +109,30 @@ func (o *output) endMarkdown(from int) {
 
 var (
 	telegramMember = lazyregexp.New(`"telegram"\s*:`)
-	markdownEscape = regexp.MustCompile(`\\([[:punct:]])`)
 	// throughDestination matches up to the start of the last destination, or its end if it has ended.
 	throughDestination = regexp.MustCompile(`^.*\]\((?:(?:\\.|[^\\()]|\([^()]*\))*\))?`)
 	fenceStart         = regexp.MustCompile("^((?:[ \t>]|[-+*][ \t]|\\d{1,9}[.)][ \t])*)(?:(`{3,})[^`]*|(~{3,}).*)$")
 	blockStart         = lazyregexp.New(`^[ \t]*(?:$|[>#|]|[-+*](?:[ \t]|$)|\d{1,9}[.)]|[-=*_ \t]+$)`)
 	htmlBlockStart     = lazyregexp.New(`(?i)^[ \t>]*<(?:[!?]|/?(?:div|p|pre|table|t[rdh]|[uod]l|li|h[1-6]|blockquote|details|summary|script|style)\b|/?\w+(?:\s[^>]*)?>\s*$)`)
-	autolink           = lazyregexp.New("^(?:[a-zA-Z][a-zA-Z0-9+.-]{1,31}:[^\\x00- <>`\\x7f]*|[\\w.+-]+@[a-zA-Z0-9]+(?:[-.][a-zA-Z0-9]+)*)$")
+	// openTable matches the delimiter row of a table whose rows need not start with a pipe.
+	openTable = lazyregexp.New(`(?m)^[ \t>]*:?-+:?[ \t]*\|`)
+	autolink  = lazyregexp.New("^(?:[a-zA-Z][a-zA-Z0-9+.-]{1,31}:[^\\x00- <>`\\x7f]*|[\\w.+-]+@[a-zA-Z0-9]+(?:[-.][a-zA-Z0-9]+)*)$")
 	// inertURL matches a piece of a URL in which CommonMark finds no markup.
 	inertURL = lazyregexp.New(`^(?:[-./:?=&%#+,@]|[a-zA-Z0-9]+(?:_+[a-zA-Z0-9]+)*)*$`)
 	bareLink = regexp.MustCompile(`(?:^|\s)https?\\:\\/\\/\S+`)
 )
 
-func unescape(s string) string { return markdownEscape.ReplaceAllString(s, "$1") }
+// unescape removes the backslashes before ASCII punctuation.
+func unescape(s string) string {
+	typed := make([]byte, 0, len(s))
+	for i := 0; i < len(s); i++ {
+		if s[i] == '\\' && i+1 < len(s) && isGraphic(s[i+1]) && !isAlphanumeric(rune(s[i+1])) {
+			i++
+		}
+		typed = append(typed, s[i])
+	}
+	return string(typed)
+}
 
 // code is a code span or a fenced block.
 type code struct {
@@ -231,7 +245,9 @@ type markdownWriter struct {
 
 func (w *markdownWriter) rewrite(source string) string {
 	w.hasBacktick = slices.ContainsFunc(w.values, func(v markdownValue) bool { return strings.Contains(v.text, "`") })
-	done, line := 0, source
+	hasOpenTable := strings.Contains(source, "|") && openTable.MatchString(source)
+	done := 0
+	line := source
 	for _, c := range codeIn(source) {
 		w.prose(source[done:c.start])
 		if i := strings.LastIndexByte(source[done:c.start], '\n'); i >= 0 {
@@ -243,7 +259,8 @@ func (w *markdownWriter) rewrite(source string) string {
 		case c.fenced:
 			w.block(source, c)
 		default:
-			w.span(source[c.start:c.from], source[c.from:c.to], strings.HasPrefix(strings.TrimLeft(line, " >"), "|"))
+			inTable := hasOpenTable || strings.HasPrefix(strings.TrimLeft(line, " >"), "|")
+			w.span(source[c.start:c.from], source[c.from:c.to], inTable)
 		}
 	}
 	w.prose(source[done:])
@@ -366,7 +383,8 @@ func (w *markdownWriter) value(inDestination bool, after string) {
 		s = percentEncode(typed, "*_~[]()!;")
 	case strings.Contains(typed, "://") && !strings.HasPrefix(after, "`"): // a chat would take the backtick into the link
 		s = bareLink.ReplaceAllStringFunc(s, func(link string) string {
-			if typed := unescape(link); inertURL.MatchString(strings.TrimSpace(typed)) {
+			typed := unescape(link)
+			if inertURL.MatchString(strings.TrimSpace(typed)) && !strings.Contains(typed, "@") { // it could be a mention
 				return typed
 			}
 			return link

@@ -31,6 +31,8 @@ func TestMarkdownCodeAndLinks(t *testing.T) {
 		{"´´ ´@´", "´", `\´\´ ´´ ´ ´´`},
 		{`\é @`, "´", `\é \´`},
 		{"| ´@´ |", "a|b", `| ´a\|b´ |`},
+		{"a | b\n--|--\n´@´ | c", "|*a*", "a | b\n--|--\n´\\|*a*´ | c"},
+		{"@", "https://,@all https://a.example/@all", `https\:\/\/\,\@all https\:\/\/a\.example\/\@all`},
 		{"<div>\n´@´", "<i>", "<div>\n´\\<i\\>´"},
 		{"´´´\n@\n´´´\n@", "a.b\n\nc", "´´´\na.b\n\nc\n´´´\na\\.b\n\nc"},
 		{"´´´sh\n@\n´´´", "´´´\n*a*", "´´´´sh\n´´´\n*a*\n´´´´"},
@@ -68,6 +70,34 @@ func TestMarkdownLeavesOtherPartsAsTyped(t *testing.T) {
 	assert.JSONEq(t, `{"subject":"my-app v1.2","title":"my-app v1.2","text":"my\\-app v1\\.2","cc":"a@b.example",`+
 		`"headers":{"X-A":"my-app v1.2"},"card":{"title":"my\\-app v1\\.2"}}`,
 		string(scheduleAndDeliver(t, set, "EMAIL", variables{"v": "my-app v1.2", "cc": "a@b.example"}).payload))
+}
+
+func TestOnlyAMessagesOwnTitleIsPlain(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/teams.tmpl", `«markup:markdown»«json:{"title":{"text":{{.Data.v}}}}»`)
+	got := send(t, set, notifyq.Delivery{Channel: "TEAMS", Payload: payloadOf(t, variables{"v": "*a*"})})
+	assert.JSONEq(t, `{"title":{"text":"\\*a\\*"}}`, got)
+}
+
+func TestARawTitleKeepsItsBackslashesBesideItems(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/teams.tmpl", "«markup:markdown»«title:{{len .Items}} in {{raw .Data.v}}»")
+	assert.Equal(t, `1 in C:\*.txt`, scheduleAndDeliver(t, set, "TEAMS", variables{"v": `C:\*.txt`}).Title)
+}
+
+func TestTheDigestMailEscapesASubjectInItsMarkdown(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/email.tmpl", "«markup:markdown»«subject:{{.Data.v}}»«text:t»«html:h»")
+	p := payloadOf(t, variables{"v": "*a*"})
+	assert.JSONEq(t, `{"subject":"2 new notifications","text":"\\*a\\*\n\nt\n\n---\n\n\\*a\\*\n\nt","html":"<h2>*a*</h2>h<hr><h2>*a*</h2>h"}`,
+		send(t, set, *digest("EMAIL", p, p)))
+}
+
+func TestADigestOfItemsKeepsThePayloadsParseMode(t *testing.T) {
+	t.Parallel()
+	set := load(t, "t/telegram.tmpl", "«markup:markdown»{{range .Items}}{{.Data.v}};{{end}}")
+	p := payloadOf(t, variables{"v": "a.b"}, `"telegram":{"parse_mode":"MarkdownV2","reply_markup":{}}`)
+	assert.JSONEq(t, `{"text":"a\\.b;a\\.b;","telegram":{"parse_mode":"MarkdownV2"}}`, send(t, set, *digest("TELEGRAM", p, p)))
 }
 
 func TestTelegramKeepsItsEscapesInCode(t *testing.T) {
