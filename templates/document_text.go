@@ -251,8 +251,8 @@ func (w *textWriter) strike(text string) {
 	w.pixels = w.parent().pixels
 }
 
-// endStruck omits struck-out text if the next word replaces it, as in "<s>$30</s> $20". Otherwise the sentence needs it, as in
-// "Was <s>$30</s> now $20", so it is marked.
+// endStruck omits a struck-out name if the next word replaces it, as in "<s>Monday</s> Tuesday". Any other text is marked, because
+// the sentence may need it, as in "Was <s>$30</s> $20".
 func (w *textWriter) endStruck(next string) {
 	if len(w.struck) == 0 {
 		return
@@ -260,7 +260,7 @@ func (w *textWriter) endStruck(next string) {
 	whole := string(w.struck)
 	w.struck = w.struck[:0]
 	words := strings.Join(strings.Fields(whole), " ")
-	if words == "" || areAlike(words, next) {
+	if words == "" || isCapitalized(words) && isCapitalized(next) {
 		w.space = w.space || words != whole
 		return
 	}
@@ -280,10 +280,7 @@ func (w *textWriter) endStruckAt(name string) {
 	}
 }
 
-// areAlike reports whether two texts both start with an amount, or both with a capital letter.
-func areAlike(a, b string) bool {
-	first, _ := utf8.DecodeRuneInString(a)
-	second, _ := utf8.DecodeRuneInString(b)
-	isAmount := func(r rune) bool { return unicode.In(r, unicode.Digit, unicode.Sc) }
-	return isAmount(first) && isAmount(second) || unicode.IsUpper(first) && unicode.IsUpper(second)
+func isCapitalized(s string) bool {
+	first, _ := utf8.DecodeRuneInString(s)
+	return unicode.IsUpper(first)
 }
