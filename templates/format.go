@@ -174,7 +174,8 @@ func (f formats) spell(s string) string {
 }
 
 func (f formats) plural(count any, first string, rest ...string) (string, error) {
-	n, t, given := number(count), f.tag(), append([]string{first}, rest...)
+	n, t := number(count), f.tag()
+	given := append([]string{first}, rest...)
 	if n == nil {
 		return "", problem("needs a number")
 	}

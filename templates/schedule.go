@@ -23,15 +23,16 @@ type checked struct {
 }
 
 // check renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
-func (l *library) check(n notifyq.Notification, m templated, policyZone string) (checked, error) {
-	f, err := l.find(m.name, n.Channel, m.locale)
+func (l *library) check(n notifyq.Notification, m templated, options itemOptions) (checked, error) {
+	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone, sensitive: n.Sensitive, untranslated: options.untranslated}
+	f, err := j.find(m.name, n.Channel, m.locale)
 	if err != nil {
 		return checked{}, err
 	}
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
 	key := cacheKey{tenant: n.Tenant, file: f, locale: m.locale, data: m.dataHash(), minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
-	key.policyZone = policyZone
+	key.policyZone = options.policyZone
 	// Kept members count towards the limits, and reveal Telegram's Markdown. Each browser has its own subscription.
 	if f.limits != unlimited || f.markup == markdown {
 		key.kept = string(m.kept.with(members{"subscription": strconv.AppendBool(nil, m.kept["subscription"] != nil)}).encode())
@@ -40,8 +41,7 @@ func (l *library) check(n notifyq.Notification, m templated, policyZone string) 
 	if ok {
 		return result, nil
 	}
-	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone, sensitive: n.Sensitive}
-	j.policyZone = func() string { return policyZone }
+	j.policyZone = func() string { return options.policyZone }
 	v, item := j.view(m, now), notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
 	try := func() (alone, whole members, err error) {
 		j.known = result.lengths // the search would take most of the caller's transaction

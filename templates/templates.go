@@ -159,7 +159,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 // renderValid returns a payload that check accepts. A lenient job is refused only if it is also invalid with another name and in the
 // default language. Otherwise, it fails alone when it is sent.
 func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) error) (json.RawMessage, error) {
-	rendered, err := s.render(n, "", true)
+	rendered, err := s.render(n, itemOptions{}, true)
 	if err != nil {
 		return nil, err
 	}
@@ -196,18 +196,26 @@ func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) er
 // a digest if n is an item. Every error is a *notifyq.InvalidError, and contains no variable's value.
 //
 // Results are cached, so a batch of jobs with the same variables is rendered once. Sensitive jobs are not cached.
-func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) { return s.render(n, "", false) }
+func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) {
+	return s.render(n, itemOptions{}, false)
+}
+
+// itemOptions are what a worker would supply, which an inbox item does not have.
+type itemOptions struct {
+	policyZone   string
+	untranslated bool
+}
 
 func (s *Set) renderItem(i *sample.Item) ([]byte, error) {
 	n := notifyq.Notification{Channel: "INBOX", Tenant: i.Tenant, TimeZone: i.TimeZone, Sensitive: i.Sensitive, Payload: i.Payload}
-	return s.render(n, i.PolicyZone, false)
+	return s.render(n, itemOptions{i.PolicyZone, i.Untranslated}, false)
 }
 
 var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a job without a category never has; " +
 	"set a category, or print the link inside {{with .UnsubscribeURL}}")
 
 // render is Render. For validators, it also refuses a template that prints a link that the job can never have.
-func (s *Set) render(n notifyq.Notification, policyZone string, forValidators bool) (json.RawMessage, error) {
+func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators bool) (json.RawMessage, error) {
 	m, isTemplate, err := s.shared.parse(n.Tenant, n.Payload, n.Sensitive)
 	if !isTemplate {
 		return n.Payload, nil
@@ -218,7 +226,7 @@ func (s *Set) render(n notifyq.Notification, policyZone string, forValidators bo
 	l, err := s.current()
 	var result checked
 	if err == nil {
-		result, err = l.check(n, m, policyZone)
+		result, err = l.check(n, m, options)
 	}
 	rendered := result.rendered.with(m.kept)
 	switch {

@@ -313,21 +313,23 @@ func (p *payloads) render(u *User, channel notifyq.Channel, digest *notifyq.Dige
 }
 
 func (p *payloads) renderWith(extra []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
+	return p.renderPayload(p.unshared(extra, u), u, channel, digest)
+}
+
+// unshared returns a user's payload without references to shared contents.
+func (p *payloads) unshared(extra []byte, u *User) []byte {
 	if len(extra) == 0 {
 		extra = []byte(`{}`)
 	}
 	if p.lastTemplate == nil || p.lastLocale != u.Locale {
 		p.lastTemplate, p.lastLocale = p.template(u, "data", p.notice.Data), u.Locale
 	}
-	return p.renderPayload(p.payload(shape{extra: extra, template: p.lastTemplate}, u), u, channel, digest)
+	return p.payload(shape{extra: extra, template: p.lastTemplate}, u)
 }
 
 func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
 	if channel == Inbox {
-		rendered, err := sample.RenderItem(p.set, &sample.Item{
-			Payload: payload, TimeZone: u.TimeZone, PolicyZone: p.zone, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
-		})
-		return rendered, renamed("Template", err)
+		return p.renderInbox(payload, u, false)
 	}
 	rendered, err := p.set.Render(notifyq.Notification{
 		Channel: channel, Payload: payload, TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
@@ -335,20 +337,27 @@ func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channe
 	return rendered, renamed("Template", err)
 }
 
+func (p *payloads) renderInbox(payload []byte, u *User, untranslated bool) ([]byte, error) {
+	rendered, err := sample.RenderItem(p.set, &sample.Item{
+		Payload: payload, TimeZone: u.TimeZone, PolicyZone: p.zone, Sensitive: p.notice.Sensitive, Tenant: p.tenant, Untranslated: untranslated,
+	})
+	return rendered, renamed("Template", err)
+}
+
 // renderItem gives way to the default language. It returns nil if the template fails only for this user.
 func (p *payloads) renderItem(u *User) ([]byte, error) {
-	try := func(u *User) ([]byte, error) {
-		rendered, err := p.render(u, Inbox, nil)
+	try := func(untranslated bool) ([]byte, error) {
+		rendered, err := p.renderInbox(p.unshared(p.extra(Inbox), u), u, untranslated)
 		if err != nil {
 			return nil, err
 		}
 		return storedItem("Template", rendered)
 	}
-	item, err := try(u)
+	item, err := try(false)
 	if err == nil || !p.lenient || !slices.Contains(sample.Files(p.set)[p.notice.Template], "inbox") {
 		return item, err
 	}
-	if item, _ = try(&User{ID: u.ID, Name: u.Name, TimeZone: u.TimeZone}); item != nil {
+	if item, _ = try(true); item != nil {
 		p.warn(Inbox, "the default language was used: "+ruleOf(err))
 	} else {
 		p.warn(Inbox, "a user got no item: "+ruleOf(err))

@@ -94,6 +94,22 @@ func TestAStaleTranslationGivesWayToTheDefaultLanguage(t *testing.T) {
 	require.Contains(t, log.String(), "news/inbox.de.tmpl")
 }
 
+func TestTheDefaultLanguageKeepsItsReadersLocale(t *testing.T) {
+	t.Parallel()
+	const source = `{{money "USD" 4900}} on {{.Date "short date" "2030-03-05"}}`
+	const want = "US$49.00 on March 5, 2030"
+	a := newApp(t, users.Via{Channel: sms}, users.Via{Channel: users.Inbox})
+	a.withFiles(map[string]string{"sms": source, "sms.es": "{{.Data.old}}", "inbox": source, "inbox.es": "{{.Data.old}}"})
+	ann := person("ann", "+12025550123")
+	ann.Locale = "es-MX"
+	a.put(ann)
+	a.notify(news("a", "ann"))
+	require.Equal(t, []string{"+12025550123 " + want}, a.run(0))
+	page, err := a.Inbox(t.Context(), "ann", users.InboxParams{})
+	require.NoError(t, err)
+	require.Equal(t, want, page.Items[0].Body)
+}
+
 func TestAVariableThatTheDefaultLanguageNeedsIsRefusedForEveryAudience(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: sms, Fallback: push})

@@ -58,6 +58,7 @@ func Display(s *Source, j *Job) (payload []byte, version string, err error) { re
 type Item struct {
 	Tenant, TimeZone, PolicyZone string
 	Sensitive                    bool
+	Untranslated                 bool // it gets the default language, but still its reader's formats
 	Payload                      []byte
 }
 
