@@ -40,6 +40,7 @@ var invariants = []struct {
 	{"one-digest", addressesDoNotSplitDigests},
 	{"contact", callsGoToCurrentContacts},
 	{"zone", callsHaveTheirUsersZone},
+	{"clock", timesAreInTheirZone},
 	{"move", onlyUnsentJobsMove},
 	{"preference", preferencesHold},
 	{"read", readItemsAreNotSent},

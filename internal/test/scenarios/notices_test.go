@@ -25,14 +25,18 @@ import (
 
 const subject, padding = "News", "~"
 
+// appointment is the time that every message shows in its member "clock".
+const appointment = "2030-07-01T10:00:00+02:00"
+
 // newTemplates returns the template "notice", which lists the key and user of each item, as in "r1.una r2.una". A long SMS
 // or push starts with padding that must be shortened. The HTML has the keys from a loop that users share, which Funcs would prevent.
 func newTemplates() (*templates.Set, error) {
 	const text = `{{range .Items}}{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{end}}`
 	const html = `{{define "html"}}{{range .Items}}{{range .Data.articles}}{{.key}}{{end}}{{with .User.ID}}.{{.}}{{end}} {{end}}{{end}}`
-	padded := `{{if .Data.long}}{{$p := "` + strings.Repeat(padding, 5000) + `"}}{{$p}} {{end}}` + text
+	const clock = `{{define "json"}}{"clock":"{{.Date "15:04 MST" "` + appointment + `"}}"}{{end}}`
+	padded := clock + `{{if .Data.long}}{{$p := "` + strings.Repeat(padding, 5000) + `"}}{{$p}} {{end}}` + text
 	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{
-		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}` + subject + `{{end}}{{define "text"}}` + text + `{{end}}` + html)},
+		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}` + subject + `{{end}}{{define "text"}}` + text + `{{end}}` + html + clock)},
 		"notice/sms.tmpl":   {Data: []byte(padded)},
 		"notice/push.tmpl":  {Data: []byte(padded)},
 		"notice/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.key}}{{end}}`)},

@@ -62,6 +62,7 @@ type message struct {
 	Key          string          `json:"text,omitempty"`
 	Template     json.RawMessage `json:"$notifyqTemplate,omitempty"`
 	HTML         string          `json:"html,omitempty"`
+	Clock        string          `json:"clock,omitempty"`
 	Answers      string          `json:"answers,omitempty"`
 	Prepare      string          `json:"prepare,omitempty"`
 	Shared       string          `json:"shared,omitempty"`
