@@ -149,14 +149,13 @@ func callsHaveTheirUsersZone(l *ledger, fail failFunc) {
 
 // timesAreInTheirZone expects the zone of the call, else that of its policy, which is always UTC, else the time's own offset.
 func timesAreInTheirZone(l *ledger, fail failFunc) {
-	inZone := map[string]string{"Asia/Tokyo": "17:00 JST", "UTC": "08:00 UTC", "": "10:00 +0200"}
 	for _, c := range l.calls {
 		shown := c.messages[0].Clock
 		isRight := func(s settings) bool {
 			if c.TimeZone == "" && s.policy(c.job).exists() {
-				return shown == inZone["UTC"]
+				return shown == appointmentIn["UTC"]
 			}
-			return shown == inZone[c.TimeZone]
+			return shown == appointmentIn[c.TimeZone]
 		}
 		// A summary of templated and plain items has no such member.
 		mayLack := c.job.DigestSize > 0 || !c.job.has("user") && !c.job.has("template")

@@ -1,7 +1,6 @@
 package scenarios
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -302,7 +301,7 @@ func digestsCarryTheirItems(l *ledger, fail failFunc) {
 		// A worker with templates combines plain mails, and one without sends the default summary.
 		dependsOnWorker := l.setup.has("bare-worker") && c.job.isDigest() && c.Channel == notifyq.ChannelEmail &&
 			!c.job.has("user") && !c.job.has("template")
-		if !bytes.Equal(c.Payload, c.job.calls[0].Payload) && !dependsOnWorker && !slices.ContainsFunc(c.job.requests, l.everRetracted) {
+		if withoutClock(c.Payload) != withoutClock(c.job.calls[0].Payload) && !dependsOnWorker && !slices.ContainsFunc(c.job.requests, l.everRetracted) {
 			fail("%v has another payload than the first call", c)
 		}
 		if len(c.messages) != len(filter(c.job.requests, c.carries)) {

@@ -28,12 +28,24 @@ const subject, padding = "News", "~"
 // appointment is the time that every message shows in its member "clock".
 const appointment = "2030-07-01T10:00:00+02:00"
 
+// appointmentIn has what a message shows, by its zone. The texts are equally long, so that they do not affect shortening.
+var appointmentIn = map[string]string{"Asia/Tokyo": "17:00 +0900", "UTC": "08:00 +0000", "": "10:00 +0200"}
+
+// withoutClock removes the appointment, which each attempt shows in the zone that applies then; see timesAreInTheirZone.
+func withoutClock(payload []byte) string {
+	text := string(payload)
+	for _, shown := range appointmentIn {
+		text = strings.ReplaceAll(text, shown, "")
+	}
+	return text
+}
+
 // newTemplates returns the template "notice", which lists the key and user of each item, as in "r1.una r2.una". A long SMS
 // or push starts with padding that must be shortened. The HTML has the keys from a loop that users share, which Funcs would prevent.
 func newTemplates() (*templates.Set, error) {
 	const text = `{{range .Items}}{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{end}}`
 	const html = `{{define "html"}}{{range .Items}}{{range .Data.articles}}{{.key}}{{end}}{{with .User.ID}}.{{.}}{{end}} {{end}}{{end}}`
-	const clock = `{{define "json"}}{"clock":"{{.Date "15:04 MST" "` + appointment + `"}}"}{{end}}`
+	const clock = `{{define "json"}}{"clock":"{{.Date "15:04 -0700" "` + appointment + `"}}"}{{end}}`
 	padded := clock + `{{if .Data.long}}{{$p := "` + strings.Repeat(padding, 5000) + `"}}{{$p}} {{end}}` + text
 	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{
 		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}` + subject + `{{end}}{{define "text"}}` + text + `{{end}}` + html + clock)},
