@@ -113,7 +113,7 @@ linters:
               desc: only in binaries, examples and tests
         test:
           list-mode: lax
-          files: [$all, "!$test", "!**/internal/test/**"]
+          files: [$all, "!$test", "!**/internal/test/**", "!**/vendortest/**"]
           deny:
             - pkg: github.com/notifyq/notifyq/internal/test
               desc: only in tests
@@ -125,6 +125,7 @@ linters:
             - "!$test"
             - "!**/internal/test/dbtest/**"
             - "!**/internal/test/exampledb/**"
+            - "!**/internal/test/manual/**"
           deny:
             - pkg: github.com/stretchr/testify
               desc: only in tests

@@ -3,36 +3,23 @@ package settings
 import (
 	"flag"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
+	"github.com/notifyq/notifyq/internal/test/manual"
 )
 
 var update = flag.Bool("update", false, "regenerate the tables in docs/reference/settings.md")
 
 func TestReferenceMatchesSettings(t *testing.T) {
 	t.Parallel()
-	const (
-		path    = "../../../docs/reference/settings.md"
-		command = "go test ./cmd/internal/settings -run TestReference -update"
-		begin   = "<!-- Begin generated tables: " + command + " -->\n"
-		end     = "\n<!-- End generated tables -->\n"
-	)
-	page, err := os.ReadFile(path)
-	require.NoError(t, err)
-	head, rest, _ := strings.Cut(string(page), begin)
-	tables, tail, found := strings.Cut(rest, end)
-	require.True(t, found, "the page must contain both markers")
-	if *update {
-		require.NoError(t, os.WriteFile(path, []byte(head+begin+referenceTables()+end+tail), 0o600))
-		return
-	}
-	require.Equal(t, referenceTables(), tables, "run: "+command)
+	manual.Tables{
+		Page:    "../../../docs/reference/settings.md",
+		Command: "go test ./cmd/internal/settings -run TestReference -update",
+		Text:    referenceTables(),
+	}.Check(t, *update)
 }
 
 func referenceTables() string {
