@@ -2,8 +2,6 @@ package httpprovider
 
 import (
 	"net/http"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -58,10 +56,7 @@ func classOrSlowed(err error) string {
 
 func TestDocumentationHasTheTableOfResponses(t *testing.T) {
 	t.Parallel()
-	table := responses.Markdown("Gateway")
-	page, err := os.ReadFile("../../docs/providers/http.md")
-	require.NoError(t, err)
-	require.True(t, strings.Contains(string(page), "\n"+table+"\n"), "docs/providers/http.md lacks this table:\n%s", table)
+	vendortest.Documented(t, "http.md", "Gateway", responses)
 }
 
 func TestGatewayReceivesUrgencyAndMayReturnANumericCode(t *testing.T) {

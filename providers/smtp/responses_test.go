@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/textproto"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -245,9 +244,7 @@ func TestDocumentationHasTheTableOfResponses(t *testing.T) {
 		}
 		fmt.Fprintf(&table, "| %s | %s | %s | %s |\n", a.inWords(), a.outcome, scope, a.source)
 	}
-	page, err := os.ReadFile("../../docs/providers/smtp.md")
-	require.NoError(t, err)
-	require.True(t, strings.Contains(string(page), "\n"+table.String()+"\n"), "docs/providers/smtp.md lacks this table:\n%s", &table)
+	vendortest.DocumentedTable(t, "smtp.md", table.String())
 }
 
 // inWords describes what the row matches.

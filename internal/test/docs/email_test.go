@@ -2,12 +2,16 @@ package docs_test
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/smtp"
 )
 
-// The snippet of docs/guides/email.md.
+// The snippets of docs/guides/email.md.
 func _(ctx context.Context, client *notifyq.Client, logo, pdf []byte) error {
 	payload, err := message.Email{
 		Subject: "Invoice 1042",
@@ -28,4 +32,14 @@ func _(ctx context.Context, client *notifyq.Client, logo, pdf []byte) error {
 		Payload:        payload,
 	})
 	return err
+}
+
+// TestSystemRealMailServers runs the same code.
+func _(cfg smtp.Config, caPEM []byte) (*smtp.Provider, error) {
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(caPEM) {
+		return nil, errors.New("the CA file has no certificate")
+	}
+	cfg.TLSConfig = &tls.Config{RootCAs: roots}
+	return smtp.New(cfg)
 }

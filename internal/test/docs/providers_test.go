@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/notifyqtest"
@@ -116,14 +115,3 @@ var (
 
 	isBadNumber, isWrongPassword, isTimeoutAfterWrite func(error) bool
 )
-
-type logged struct{ notifyq.Provider }
-
-func (w logged) DefaultTimeout() time.Duration {
-	if p, ok := w.Provider.(interface{ DefaultTimeout() time.Duration }); ok {
-		return p.DefaultTimeout()
-	}
-	return 0 // the worker's default
-}
-
-var _ = logged.DefaultTimeout

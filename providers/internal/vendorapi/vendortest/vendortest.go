@@ -11,7 +11,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"reflect"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/manual"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -146,21 +146,20 @@ func Marked(err error, mark func(error) error) bool {
 
 var update = flag.Bool("update", false, "rewrite the response table in docs/providers")
 
-// Documented checks that the page contains the table and that docs/providers.md links to the page.
+// Documented checks that the page contains the responses and that docs/providers.md links to the page.
 func Documented(t *testing.T, page, who string, responses vendorapi.Responses) {
 	t.Helper()
-	path, table := "../../docs/providers/"+page, responses.Markdown(who)
-	text, err := os.ReadFile(path)
-	if err == nil && *update {
-		text = regexp.MustCompile(`(?m)^\| .* response \| Outcome .*\n(\|.*\n)+`).ReplaceAllLiteral(text, []byte(table))
-		err = os.WriteFile(path, text, 0o644)
-	}
-	if err != nil {
-		t.Error(err)
-	}
-	if !strings.Contains(string(text), "\n"+table+"\n") {
-		t.Errorf("docs/providers/%s lacks this table; run the test with -update:\n%s", page, table)
-	}
+	DocumentedTable(t, page, responses.Markdown(who))
+}
+
+// DocumentedTable is Documented for a table in Markdown. The page must be named after the provider's folder.
+func DocumentedTable(t *testing.T, page, table string) {
+	t.Helper()
+	manual.Tables{
+		Page:    "../../docs/providers/" + page,
+		Command: fmt.Sprintf("go test ./providers/%s -run %s -update", strings.TrimSuffix(page, ".md"), t.Name()),
+		Text:    table,
+	}.Check(t, *update)
 	if all, _ := os.ReadFile("../../docs/providers.md"); !strings.Contains(string(all), "](providers/"+page+")") {
 		t.Errorf("the list of packages in docs/providers.md has no link to providers/%s", page)
 	}

@@ -1,8 +1,12 @@
 package docs_test
 
-import "github.com/notifyq/notifyq"
+import (
+	"time"
 
-// The snippets of docs/guides/failover.md.
+	"github.com/notifyq/notifyq"
+)
+
+// The snippets of docs/guides/outages.md.
 func _(primary, secondary notifyq.Provider) map[notifyq.Channel]notifyq.ProviderConfig {
 	return map[notifyq.Channel]notifyq.ProviderConfig{
 		notifyq.ChannelEmail: {Route: &notifyq.Route{
@@ -14,6 +18,10 @@ func _(primary, secondary notifyq.Provider) map[notifyq.Channel]notifyq.Provider
 	}
 }
 
-func _(err error) (notifyq.Receipt, error) {
-	return notifyq.Receipt{}, notifyq.RetryAfter(notifyq.AmbiguousResponse(err), 0)
+func _(cfg *notifyq.WorkerConfig, email notifyq.Provider) {
+	cfg.Retry = notifyq.RetryPolicy{MaxDelay: 10 * time.Minute, GiveUpAfter: 72 * time.Hour}
+
+	cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{
+		Provider: email, RatePerSecond: 14, RateShared: true,
+	}
 }

@@ -15,7 +15,20 @@ type resolvedAccount struct {
 	TimeZone  string
 }
 
-// The snippet of docs/guides/resolve.md.
+// The snippets of docs/guides/hooks.md.
+func _(cfg *notifyq.WorkerConfig, cartIsEmpty func(context.Context, string) (bool, error)) {
+	cfg.Prepare = func(ctx context.Context, d *notifyq.Delivery) error {
+		if d.Category != "cart-reminder" {
+			return nil
+		}
+		empty, err := cartIsEmpty(ctx, d.Recipient) // your code
+		if err == nil && empty {
+			return notifyq.Skip("the cart is empty")
+		}
+		return err
+	}
+}
+
 func _(cfg *notifyq.WorkerConfig, client *notifyq.Client, loadAccounts func(context.Context, []*notifyq.Target) (accountsByTenant, error)) {
 	cfg.Client = client
 	cfg.Resolve = func(ctx context.Context, targets []*notifyq.Target) error {
