@@ -25,6 +25,22 @@ import (
 //
 // Every attempt has the same Delivery.Key, even after a crash or a redrive. A service that honours idempotency keys
 // therefore delivers once. Any other may deliver twice if a worker crashes before it records the outcome.
+//
+// An unclassified error after ctx is done is ambiguous, but [Rejected] and [NotSent] are retried even then.
+//
+// # Optional methods
+//
+// "DefaultTimeout() time.Duration" gives the timeout, up to 1 h, that applies if ProviderConfig.Timeout is not set.
+// Zero means the default of 10 s.
+//
+// "Deduplicates() bool" returns true if the service deduplicates by Delivery.Key for the whole retry period.
+// WorkerConfig.MaxUnansweredCalls then does not apply.
+//
+// "CheckPayload(json.RawMessage) error" becomes the channel's validator in users.Open. It may see only one of a
+// notice's jobs for each locale.
+//
+// A wrapper that embeds this interface hides these methods. Embed the concrete type instead, such as *smtp.Provider, or
+// forward each method with a type assertion. The wrappers in the packages tracing and metrics forward all three.
 type Provider interface {
 	Deliver(ctx context.Context, d Delivery) (Receipt, error)
 }
@@ -258,6 +274,10 @@ const (
 // never counts against a wider scope than the stated one. A delay of more than a second pauses the whole scope, for up to
 // an hour; for ScopeRecipient, only a delay from [SlowDown] does. [Misconfigured] with ScopeProvider, as for a refused
 // login, is never blamed on a job and is probed only every 5 to 25 seconds.
+//
+// Use ScopeProvider for a refused login or exhausted credit, but not for an unverified sender. An outage that is
+// reported with ScopeRecipient costs a call for every recipient. If the recipient has no mail domain or URL host,
+// ScopeDestination means the recipient. [ScopeOf] returns the scope, for tests.
 func WithScope(err error, scope Scope) error {
 	if err == nil {
 		return nil
@@ -359,12 +379,19 @@ type Target struct {
 
 	// Recipient is the job's address. Setting another one moves the job there, and every check then runs again. A sensitive
 	// job, or one with an attempt whose outcome is unknown, is cancelled with [UnreachableAddressChanged] instead.
+	//
+	// The new address is normalized and stored. Another spelling or display name of the same address changes nothing. A
+	// moved job keeps its place in the queue, and gives up its rate limit slots and its assigned provider. A job that
+	// moves twice within 10 s waits a minute.
+	//
+	// Search and erasure then find the job by its user or its new address. If the job had an attempt at the old address,
+	// a delivery report suppresses the new one only if it names that address or the job's provider ID.
 	Recipient string
 	// TimeZone is the IANA zone for quiet hours. A change applies to this attempt, and is not stored.
 	TimeZone string
 	// UnsubscribeURL, if set, replaces the link of a category that has Policy.Unsubscribe. It must be an HTTP or HTTPS URL
 	// of at most 800 bytes with no character that JSON or HTML would escape, except "&". It should
-	// be the same for every attempt.
+	// be the same for every attempt, and must accept a one-click POST (RFC 8058). The worker then needs no UnsubscribeURL.
 	UnsubscribeURL string
 	// Unreachable, if set, cancels the job with [ReasonUnreachable] and becomes its ErrorCode. It has 1 to 64 letters,
 	// digits, underscores, dots or hyphens. The job's fallback starts after [UnreachableNoContact] and

@@ -84,6 +84,8 @@ func (c *Client) ScheduleSQLTx(ctx context.Context, tx SQLTx, n Notification) (S
 // ScheduleMany enqueues up to 10,000 notifications in one transaction and returns their results in the same order. If
 // an item is rejected, its Err field is set; the other items are still stored. A warning counts the rejected items;
 // see [Client.WithWarnings].
+//
+// The payloads can total [MaxBatchPayloadBytes], or 256 MiB after expanding references to stored content.
 func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
 	results, err := c.scheduleMany(ctx, ns)
 	c.warnOfRefusals(ctx, results)
@@ -282,6 +284,9 @@ const defaultEmailPayloadBytes = 10 << 20
 // least 24 hours and as long as a job uses it. Erasing the last job that uses it deletes it immediately.
 //
 // Payloads over [MaxPayloadBytes] share their common content automatically, without this call.
+//
+// That includes the common parts of bodies that have up to 512 KiB and differ in up to 15 places. The client uploads
+// only what the database lacks. Workers delete unused content every hour.
 func (c *Client) StoreContent(ctx context.Context, text string) (id string, err error) {
 	switch {
 	case text == "" || len(text) > content.MaxBytes:

@@ -36,6 +36,7 @@ type ProviderConfig struct {
 	// call's context is cancelled with cause [ErrLeaseLost] before another worker can claim the job.
 	Timeout time.Duration
 	// Concurrency limits this channel's concurrent calls. The default and the maximum are the worker's Concurrency.
+	// From 5, one of these slots is kept for HIGH jobs; see WorkerConfig.DisableHighPrioritySlot.
 	Concurrency int
 	// RatePerSecond limits how many calls this worker starts per second, evenly spaced. Zero means no limit.
 	RatePerSecond float64
@@ -84,17 +85,28 @@ type WorkerConfig struct {
 	Concurrency int
 	// DisableHighPrioritySlot lets any job use every slot. By default, a worker with a Concurrency of 5 or more keeps one
 	// slot for HIGH jobs whose tenant and destination have no HIGH call running, if its channels had a HIGH job in the
-	// last week.
+	// last week. That costs a tenth of the throughput at a Concurrency of 10. The channels' guaranteed slots come first, so
+	// the slot exists only if there are more slots than channels.
 	DisableHighPrioritySlot bool
 	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. Half of it is
 	// reserved for the channels in equal parts. It must be between Concurrency and 10,000. By default it adapts to
 	// throughput: the larger of 100 and Concurrency, plus 200 ms of deliveries. Whatever the limit, the worker claims only
 	// what it expects to start within half a second, and releases a job that has waited for a second. A
 	// [BatchProvider] adds room for its batches to the default.
+	//
+	// With a large value, a channel still holds at most about 1,000 jobs, plus its running calls and 200 ms of work. It
+	// also has room to fill its provider's batches, and for jobs that wait for a slow Resolve hook.
 	BatchSize int
 	// PayloadMemoryBytes limits the total size of the large or shared payloads that are being delivered, and of their cached
 	// contents. A quarter is reserved for payloads of up to 1 MiB, and each part can be exceeded by one payload and its contents.
 	// Providers make copies, so allow the process about six times this amount. The default is 32 MiB and the minimum 1 MiB.
+	//
+	// Jobs that share content, such as an attachment or a notice's variables, share one load. The worker keeps that
+	// content while it has such jobs, in up to half of this memory. A provider's batches shrink if memory is short. The
+	// stored payloads of one batch total at most 64 KiB times the batch size.
+	//
+	// A failed load is retried after 2 s, or every five minutes if the content was deleted manually. It uses no attempt
+	// and does not affect the provider's circuit.
 	PayloadMemoryBytes int
 	// PollInterval is how often an idle worker looks for due jobs. The default is 1 s and the minimum 10 ms.
 	PollInterval time.Duration
@@ -122,12 +134,18 @@ type WorkerConfig struct {
 	// this attempt, or return [Snooze] or [Skip]. Any other error counts as a failed attempt, but not against the provider;
 	// a [Permanent] one fails the job. Prepare occupies a delivery slot, has a timeout as long as the provider's, and must be
 	// safe for concurrent use. It can run without an attempt following, so it should have no side effects.
+	//
+	// If the payload is still a template afterwards, or a digest of templates, the job waits for a worker that renders
+	// it. Explain then reports "unrendered".
 	Prepare func(ctx context.Context, d *Delivery) error
 	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and preferences.
 	// It runs before every attempt, ahead of suppression and quiet hours, and needs a Client. One call has at most 1,000
 	// targets, which may belong to several tenants, and a timeout of 5 s or half the Lease. After an error, or without this
 	// hook, such jobs wait and use no attempt. Other jobs are not delayed. Resolve must be safe for concurrent use. It can
 	// run without an attempt following, so it should have no side effects.
+	//
+	// When a provider call starts, the hook's result is at most 1.4 s old. Each priority has its own calls. While the
+	// hook is slow, the worker holds its targets in addition to BatchSize, and lower priorities can overtake them.
 	Resolve func(ctx context.Context, targets []*Target) error
 	// UnsubscribeURL is the public URL of unsubscribe.Handler, such as "https://example.com/unsubscribe", at most 300 bytes.
 	// Use the same value on all workers. Without it, jobs whose category has Policy.Unsubscribe wait.

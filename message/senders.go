@@ -86,6 +86,9 @@ func (s *Senders) Choose(tenant string, from, configured Address) (sender Addres
 
 // Check returns an error if the tenant's list refuses the sender in an email payload. It checks no other member. Use it
 // to refuse the email when it is scheduled instead of when it is due.
+//
+// To include the tenant's stored list, return senders.With(n.Tenant, stored).Check(n.Tenant, n.Payload) from
+// notifyq.ClientConfig.ValidateSender.
 func (s *Senders) Check(tenant string, payload json.RawMessage) error {
 	if s.list(tenant) == nil || !strictjson.Valid(payload) {
 		return nil

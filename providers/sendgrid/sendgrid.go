@@ -2,7 +2,8 @@
 //
 //	email, err := sendgrid.New(sendgrid.Config{Key: os.Getenv("SENDGRID_API_KEY"), From: "Shop <no-reply@shop.example>"})
 //
-// Its payload is a [message.Email]. Templates must be dynamic templates (d-…).
+// Its payload is a [message.Email]. Templates must be dynamic templates (d-…). An address that ReplyTo repeats is
+// sent once.
 //
 // # Duplicates
 //

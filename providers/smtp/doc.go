@@ -29,6 +29,23 @@
 // If the server refuses the job's recipient, no copies are sent. If it refuses a cc or bcc address, the other
 // recipients get the email once and the receipt has a warning.
 //
+// That includes a temporary refusal, and a non-ASCII local part if the server does not offer SMTPUTF8. The copy is not
+// retried.
+//
+// # Connections
+//
+// A message takes two round trips if the server offers PIPELINING, and four otherwise. A busy connection is replaced
+// between messages every 5 minutes. It is also replaced after 10 messages to Exim, which is recognized by its greeting
+// or its queue IDs, or after the number that the server announces with LIMITS MAILMAX. That number includes refused
+// messages. If both limits apply, the lower one counts.
+//
+// A reused connection has failed if, before the final dot, it disconnects, replies with 421 or 530, reports a
+// per-connection limit, refuses MAIL, or gives no first reply within 5 seconds. The message is then sent on a new
+// connection, unless the reply states a delay.
+//
+// If a server that has never greeted stays silent for 10 seconds, the provider tries a TLS handshake on a second
+// connection. If the port turns out to speak TLS or HTTP, the job waits with an error that says so.
+//
 // # Outcomes
 //
 // See docs/providers/smtp.md for the full classification of replies. In summary:
@@ -49,10 +66,19 @@
 //	QUIT fails after the message was accepted                accepted
 //
 // Servers use 5.7.1 both for "relaying denied" and for a recipient's policy. It is permanent unless its text matches
-// a known account problem, or denies access to a session without a login.
+// a known account problem, or denies access to a session without a login. Such a denial has the recipient scope until
+// five different addresses got it in a row.
 //
 // An unknown mailbox without an enhanced status code is marked with [notifyq.Suppress] only if the same Provider has
-// recently sent mail to its domain. Some servers refuse a client in the same words.
+// sent mail to its domain in the last 15 minutes. Some servers refuse a client in the same words. Mail from before a
+// lost connection, or before five such refusals in a row, does not count.
+//
+// A rejected MAIL command indicates a configuration problem, because it names only the sender. The exception is a
+// non-ASCII recipient: MAIL then requests SMTPUTF8, and a rejection is permanent.
+//
+// Every failure before MAIL has the provider scope. A reply to MAIL never has the recipient or destination scope. If
+// Config.RetryDelay applies to a reply, scopes wider than the recipient are inferred instead, so that the delay does
+// not pause them.
 //
 // # Timeouts
 //

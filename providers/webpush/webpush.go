@@ -15,6 +15,9 @@
 // Google's service, the delivery key is sent as the Topic, so a duplicate replaces a message that the browser has not
 // fetched yet. The page can also use the key as the notification's tag.
 //
+// Google's service gets a Topic only if the payload has a collapseId, because it treats a topic as a collapse key and
+// keeps only four. Chrome uses that service at fcm.googleapis.com, or at jmt17.google.com outside the stable channel.
+//
 // # Receipts
 //
 // The service worker receives the delivery key in the data field "notifyq" and can use it to confirm delivery.
@@ -23,6 +26,10 @@
 // # SSRF protection
 //
 // Endpoints are untrusted input, so the provider connects only to public IP addresses, checked after DNS resolution.
+//
+// With a proxy or a custom Transport, the push services of Google, Mozilla, Apple and Microsoft are requested by name.
+// For any other host, the provider resolves the name, checks every address, and opens a new connection to a checked
+// one.
 //
 // # Limitations
 //
