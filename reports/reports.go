@@ -5,7 +5,7 @@
 // smtp for bounce and complaint mail, or generic for a custom provider. Mount the handler outside your own
 // authentication and CSRF middleware, and pass it the request body unchanged.
 //
-// See docs/guides/report-webhooks.md for each vendor's setup. The package is tested against the vendors' documentation
+// See docs/guides/bounces.md for each vendor's setup. The package is tested against the vendors' documentation
 // and libraries, not against the live services.
 package reports
 

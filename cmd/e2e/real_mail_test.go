@@ -228,7 +228,7 @@ func (h *mailHost) installCLI(apiURL string) []string {
 func aliasReadsBounces(t *testing.T, h *mailHost) {
 	s := assemble(t, 1, h.sender(submissionURL, "SMTP_FROM=no-reply@mx.example.com", "REPORTS_SMTP_TOKEN="+bounceToken)...)
 	pairs := append(h.installCLI(s.api.base()), "support@example.com", "ann@example.com")
-	h.write("aliases", recipe(t, "report-webhooks.md", "no-reply: ", pairs...), 0o644)
+	h.write("aliases", recipe(t, "bounces.md", "no-reply: ", pairs...), 0o644)
 	h.startPostfix()
 	c := s.as(owner)
 	c.awaitBounce(c.mailTo("full"))
@@ -244,12 +244,12 @@ func fetchmailReadsBounces(t *testing.T, h *mailHost) {
 	full, left := c.mailTo("full"), c.mailTo("left")
 	c.mailTo("no-reply") // ordinary mail
 	h.awaitMail("no-reply", 3)
-	command := strings.TrimSpace(recipe(t, "report-webhooks.md", "--fetchmailrc", "/etc/notifyq", "{dir}"))
+	command := strings.TrimSpace(recipe(t, "bounces.md", "--fetchmailrc", "/etc/notifyq", "{dir}"))
 	command = "FETCHMAILHOME={dir} SSL_CERT_FILE=ca.pem " + command + " --pidfile {dir}/fetchmail.pid "
 	fetch := func(api *process, flags string, wantUnread int) string {
 		t.Helper()
 		pairs := append(h.installCLI(api.base()), "imap.example.com", "localhost", "993", "{imaps}", "PASSWORD", "secret")
-		h.write("fetchmailrc", recipe(t, "report-webhooks.md", "protocol imap", pairs...), 0o600)
+		h.write("fetchmailrc", recipe(t, "bounces.md", "protocol imap", pairs...), 0o600)
 		printed := h.shell(command + flags)
 		messages, unread := h.mailbox("no-reply")
 		require.Len(t, messages, 3, printed)

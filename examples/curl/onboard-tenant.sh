@@ -2,7 +2,7 @@
 #
 # A tenant's life over HTTP alone: the script creates its key, limits, sender and webhook endpoint, sends an email, receives
 # a bounce, and purges the tenant. It prints each request, never a secret, and exits with status 1 at the first unexpected
-# response. See docs/guides/onboard-tenants.md.
+# response. See docs/guides/tenants.md.
 #
 #     BACKEND_KEY=... REPORTS_TOKEN=... HOOK_URL=https://... examples/curl/onboard-tenant.sh https://notifyq.example.com
 #
