@@ -229,6 +229,10 @@ func newStore(name string) *store.Store {
 //
 // The name must be at most 64 bytes without control characters. If it is invalid, or c is already scoped to a different
 // tenant, every call on the returned client fails with [ErrInvalid].
+//
+// A tenant needs no registration. For warnings, it exists if it has jobs, users, API keys, senders, limits, usage,
+// contents, policies, paused groups, endpoints, redrives, suppressions or a purge. The kind of data that the action itself
+// stores does not count. A tenant-scoped caller gets no warnings about tenants.
 func (c *Client) ForTenant(tenant string) *Client {
 	limited := *c
 	limited.tenant = &tenant

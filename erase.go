@@ -463,6 +463,12 @@ type Purge struct {
 //
 // If the database role may not revoke keys, the tenant must have no usable key. A role that cannot read the keys either gets
 // [ErrKeysNotGranted].
+//
+// Workers start after six seconds, or within their RecoveryInterval with PollOnly, and wait for the tenant's running
+// provider calls. Each small transaction records its progress. They delete the tenant's jobs with their attempts and
+// reports, and its contents, events, webhook endpoints and deliveries, groups, redrives, policy overrides, senders, limits,
+// bounce suppressions and users. Rows remain in the tables tenant_usage, tenant_usage_log, operations, tenant_purges,
+// suppressions, job_owners, api_keys, tenant_limits and tenant_rates.
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
 	started, err := perform(ctx, c, ownTx, action[Purge]{
 		name: "purge tenant", op: op, check: c.checkPurged(tenant), wakes: c.redrives,

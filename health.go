@@ -135,6 +135,16 @@ const ProblemTemplateMissing ProblemCode = "template_missing"
 
 // Problems with the sender's reputation. They name the Tenant, and the Group or Category, whose own rate is too high. A
 // problem about the rest of a channel's reports names only the Channel.
+//
+// A tenant's jobs with neither a group nor a category are judged together. A problem is omitted if narrower ones account
+// for its reports. The rate covers the jobs created since a day before the oldest reported job. The search has these
+// limits:
+//
+//   - It reads the latest 50,000 hourly counts. It checks 300 groups, categories and tenants, starting with the most
+//     reports per job that the tenant sent.
+//   - It reads 60,000 jobs in all, and 20,000 for one rate. A larger sender is judged by the jobs around its newest
+//     reported job. Such a sample needs 10 complaints, or all of the last day's.
+//   - Up to 20 problems of each code name a sender. An operator sees up to three for one tenant.
 const (
 	ProblemBounceRate    ProblemCode = "bounce_rate"    // too many messages bounce
 	ProblemComplaintRate ProblemCode = "complaint_rate" // too many recipients report spam

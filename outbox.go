@@ -70,6 +70,19 @@ type Event struct {
 //
 // Wrappers can be combined, as in RetryAfter(Rejected(err), d). An unclassified error or a panic means that the outcome
 // is unknown. An unacknowledged event always stays in the outbox, and retries use the same ID.
+//
+// Both methods must honor their context, even if the broker's client blocks. Unavailable delays all events, so do not
+// return it for one receiver among many. If receivers can fail independently, implement [EndpointPublisher]. Run
+// notifyqtest.TestPublisher against a real broker.
+//
+// This advice for Kafka and RabbitMQ is untested:
+//
+//   - With franz-go, copy the body and call TryProduce with a context that the publisher owns. Leave ErrAborting and
+//     ErrClientClosed unclassified. One failed record can fail others in its partition, so return Permanent only for the
+//     record's own error.
+//   - With amqp091-go, publish mandatory, persistent messages through a bounded queue, and handle reconnection yourself. A
+//     closed channel looks like a negative confirmation. An unroutable message is returned and then confirmed, so report it
+//     as Rejected.
 type Publisher interface {
 	// Start begins sending e and must not wait for the acknowledgement. If it succeeds, the outcome is unknown until
 	// Wait returns. The publisher must not modify e.Body or retain it after Wait returns.

@@ -50,6 +50,8 @@ type Report struct {
 	// JobID is the Delivery.Key that the vendor returned. Without it, the job is found by ProviderID, which is compared
 	// with Receipt.ProviderID, among the latest 100 jobs to Address and the latest 50,000 finished jobs. If several
 	// have the ID, those that Provider sent and those to Address are preferred. An ID that stays ambiguous matches no job.
+	// An ID shorter than 16 bytes never matches a job to another address, so a report about a cc then needs JobID.
+	// Workers keep searching for at least ten minutes.
 	JobID      uuid.UUID
 	ProviderID string
 	// Address is the recipient, cc or bcc that the report is about, at most 4,096 bytes. The default is the job's recipient.
@@ -377,6 +379,8 @@ const deliverabilityScan = time.Second
 
 // Deliverability counts delivered, bounced and complained jobs. It reads the jobs that retention has not deleted, newest
 // first, for about a second. Reports about a cc or bcc, and those without a job, are not counted.
+//
+// A page also ends once it has 5,000 rows. A tenant, a group or a shorter period makes the count faster.
 func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (page DeliverabilityPage, err error) {
 	f, err := c.deliveryFilter(&p)
 	if err != nil {

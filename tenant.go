@@ -19,6 +19,30 @@ import (
 // limits; see [Limits.UpdateDefaults]. If it is zero there too, there is no limit, or the standard horizon or weight.
 //
 // Jobs that wait for a pause, rate or quota keep their order and use no attempts or retry time, but can still expire.
+//
+// The limits have this precision:
+//
+//   - Only jobs that were due before a change, and that start within two seconds of it, can exceed a new or lowered quota.
+//   - A job that holds a quota unit after an unknown outcome can retry even if only the reserve is left. It counts as usage
+//     only if it becomes SENT.
+//   - With CountCopies, a job that does not fit is checked again within five minutes, when the period ends, and when the
+//     limits change. A job that was sent before the option was set takes one unit.
+//   - An idle tenant can start with a burst of half a second's rate plus one job. A job that another limit stops does not
+//     count against the rate or a quota.
+//   - Near the backlog limit, one client stores the tenant's batches one at a time. Above 1,000 jobs, finished jobs free
+//     their room after up to a second, plus two seconds per million jobs.
+//   - While a long transaction blocks vacuum and half of the backlog is free, a job that is redriven or commits late counts
+//     after up to 25 s.
+//   - [Client.Explain] estimates the wait for the rate from up to 10,000 jobs ahead on the channel. With more, it says "at
+//     least".
+//
+// Limits add database work:
+//
+//   - Once any tenant has had a limit, a claim that includes a tenant's newly due jobs takes one more read.
+//   - A backlog or horizon counts the backlog in each call. That takes one more round trip, except for a single job in the
+//     caller's transaction, and up to three near the limit.
+//   - A rate or quota takes one transaction for each group of jobs that a worker starts. A tenant's transactions run one at
+//     a time, so raise WorkerConfig.Concurrency instead of adding workers.
 type TenantLimits struct {
 	// RatePerSecond limits sending across all channels and workers. It must be between 0.001 and 1,000,000.
 	RatePerSecond float64
@@ -51,6 +75,13 @@ type TenantLimits struct {
 // [ErrCapReached]. Lowering a cap deletes nothing, and a replay or a change of an existing item always succeeds.
 //
 // PausedGroups and Suppressions never refuse a client with access to all tenants, so an operator can always stop mail.
+//
+// Caps other than InboxItems are exact, unless the caller's transaction is stricter than READ COMMITTED. Each write counts
+// the resource before and after, and a tenant's writes of one resource wait for each other's transactions.
+//
+// InboxItems is approximate, so that notices do not wait for each other. Each process can exceed it by 1% or by 100 items,
+// whichever is more. It counts again after storing that many, and for each refusal. Transactions that are open at the same
+// time do not count each other's items.
 type Caps struct {
 	ContentBytes     int64 // from [Client.StoreContent] and from payloads over 64 KiB
 	Policies         int64 // overrides of category policies

@@ -28,6 +28,33 @@ const maxMailRecipients = 1000
 // Anyone can forge such mail, so the reports are marked Unauthenticated. ParseMail returns no reports for other mail,
 // such as an automatic reply, or for a report that names no job. It returns a [*notifyq.InvalidError] if the input is not
 // an email message.
+//
+// The job's ID can be in the envelope ID, the original's Message-ID, In-Reply-To or the last entry of References. A failure
+// behind an alias is a soft bounce, because its other members may have received the message. A complaint without an address
+// applies to the original's To address, unless the original has a Cc header.
+//
+// Plain-text bounces and delay warnings are read in English, as Exim, qmail, Gmail, Yahoo, OpenSMTPD and the DragonFly Mail
+// Agent write them. They must come from MAILER-DAEMON or postmaster, or have an X-Failed-Recipients header.
+//
+// The server's reply becomes the report's Detail. It comes from the first of these:
+//
+//   - The recipient's Diagnostic-Code.
+//   - The recipient's X- fields that hold a reply code or are named like a reason, such as Exchange's X-Supplementary-Info.
+//     A field without a reply code does not hide a reply in the text.
+//   - The first 512 KiB of the text part, or else of the HTML part, read as UTF-8.
+//
+// In the text, ParseMail reads the lines that follow the recipient's whole address, and prefers passages with a reply code.
+// A reply before any address counts only if there is one recipient. It ignores a reply that stands before or after a list
+// of several recipients, English advice such as "If the user does not exist", and the returned message.
+//
+// A reply from the last two sources that names another mailbox is a soft bounce, because it may concern the sender or a
+// forwarding address. Contact addresses such as postmaster@ do not count. "Relay access denied" is soft too. So is a bare
+// "550 Invalid recipient", which OpenSMTPD also answers to a client that it does not admit.
+//
+// ParseMail reads 480 of the 590 messages with expected results in github.com/sisimai/go-sisimai at ed142de, if each is
+// given an In-Reply-To that names a job. In the folder maildir/bsd of github.com/sisimai/set-of-emails at 18e585c, 103 of
+// 115 hard bounces stay hard after their Diagnostic-Code is deleted, and 2 of 203 others become hard. The rules were
+// developed with these collections, so expect more errors on other mail.
 func ParseMail(r io.Reader) ([]notifyq.Report, error) {
 	data, err := io.ReadAll(io.LimitReader(r, maxBodyBytes))
 	if err != nil {

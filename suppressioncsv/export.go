@@ -24,6 +24,7 @@ var exportHeader = []string{
 // miss entries that change meanwhile. If the filter is invalid or the first page cannot be read, it writes nothing.
 //
 // A cell that a spreadsheet would run as a formula or convert to a number starts with an apostrophe, which [Import] removes.
+// The same applies after a semicolon within a cell.
 func Export(ctx context.Context, client *notifyq.Client, w io.Writer, f notifyq.SuppressionFilter) error {
 	out := csv.NewWriter(w)
 	out.UseCRLF = true

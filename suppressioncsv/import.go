@@ -3,6 +3,55 @@
 // [Import] reads the output of [Export], vendors' suppression and contact exports, and plain lists of addresses, including
 // files that a spreadsheet has saved. It detects the encoding, the delimiter and the header row. Of a file with a consent or
 // status column, it imports only the contacts who opted out, bounced or complained.
+//
+// # File format
+//
+// Cells are separated by commas, semicolons, tabs or "|". Text that is not Unicode is read as Windows-1252. The header may
+// follow a title, within the first 50 rows. Column names ignore case, spaces and punctuation. docs/guides/suppressions.md
+// lists the columns.
+//
+// # Reasons
+//
+// The first matching rule decides a row's reason:
+//
+//   - The row is skipped and counted if it has expired, is a soft bounce, or has false in a "suppressed" column.
+//   - A known name applies, such as HardBounce, spamreport or STOP, or a consent column decides. An opt-out outranks a
+//     bounce.
+//   - Options.Reason applies, which is -type in the CLI.
+//   - An SMTP status in a "status" or "code" column states a bounce. Another SMTP reply or "error" is skipped unless it
+//     shows a dead address.
+//   - An unknown word in a "type" column is an error.
+//   - The row is manual.
+//
+// A stated bounce is skipped if its diagnostic shows a block, a full mailbox or a server fault.
+//
+// # Contact exports
+//
+// Columns such as these decide whether a contact is blocked:
+//
+//   - "Accepts Email Marketing" or "opt_in" with no is an unsubscribe. Shopify also writes no for customers who never
+//     subscribed.
+//   - "unsubscribed", "Do Not Email" or "UNSUB_TIME" with yes or a date is an unsubscribe.
+//   - "bounced" or "CLEAN_TIME" with yes or a date is a bounce.
+//   - "EMAIL_BLACKLISTED" or "suppressed" with yes gets Options.Reason. The default is unsubscribe for contacts, and
+//     otherwise manual.
+//   - "status" or "Email Marketing Consent" names the reason, such as unsubscribed, cancelled, bounced or junk.
+//
+// Subscribed, pending and never-subscribed contacts are skipped, and so are empty consent cells and Mailchimp's file of
+// subscribers. An SMS column decides only about SMS. An unreadable consent or status is an error, even with Options.Reason.
+// A file without such a column looks like a contact list if it has a column like "Total Orders" or an unknown yes/no
+// column. It then needs Options.Reason, which blocks every row.
+//
+// In a recognized vendor's export, custom fields such as "Category" or "Tenant" are ignored, so use [Options]. In other
+// contact lists, "category" and "expires" are ambiguous, and are errors. A lowercase "tenant" column is always read, with
+// its "category".
+//
+// # Phone numbers
+//
+// Spreadsheets treat phone numbers as quantities. Import restores a number only if all its digits remain, as in
+// 442079460123, 442079460123.0 or ="+442079460123". A national number such as 020 7946 0123 is an error without
+// Options.Country. However, 11 or more digits that form an international number are then read as one, so always set it for
+// national numbers.
 package suppressioncsv
 
 import (

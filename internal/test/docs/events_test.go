@@ -1,6 +1,8 @@
 package docs_test
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"os"
 
@@ -34,6 +36,40 @@ func _() {
 	defer publisher.Close() // after the worker or relay has stopped
 	check(err)
 }
+
+type queuePublisher struct{ queue *Queue }
+
+func (p *queuePublisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, notifyq.NotSent(err)
+	}
+	confirmed, err := p.queue.Send(e.ID.String(), e.Topic, e.Body)
+	if errors.Is(err, errNotConnected) {
+		return nil, notifyq.Unavailable(err)
+	}
+	return confirmation(confirmed), err
+}
+
+type confirmation <-chan error
+
+func (c confirmation) Wait(ctx context.Context) error {
+	select {
+	case err := <-c: // nil: the broker has stored it
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Queue is a placeholder for a broker client.
+type Queue struct {
+	Send func(id, topic string, body []byte) (<-chan error, error)
+}
+
+var (
+	_               notifyq.Publisher = &queuePublisher{}
+	errNotConnected error
+)
 
 // Other files' snippets use this too.
 var providers map[notifyq.Channel]notifyq.ProviderConfig
