@@ -1,10 +1,3 @@
-// Package templates renders notifications from Go templates, with the escaping that each part of a message needs.
-//
-// A job stores only a template's name, a locale and variables; see [Payload]. [Set.Attach] makes a client refuse jobs that
-// cannot be rendered, and [Set.Prepare] renders them in a worker. The template "mention" has one file for each channel and
-// locale, such as mention/email.tmpl, mention/email.de.tmpl and mention/sms.tmpl. docs/guides/templates.md describes them.
-//
-// Templates are code: they cannot be interrupted, so never load them from users.
 package templates
 
 import (

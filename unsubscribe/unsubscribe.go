@@ -51,6 +51,11 @@ type Options struct {
 
 // Handler returns a handler that reads a token from the last path segment. GET and HEAD change nothing, because mail
 // filters open links. POST unsubscribes, or resubscribes if the form has action=undo.
+//
+// A POST has at most 8 KiB. If a user's preference still stops the address after an undo, the page says so.
+//
+// For a page of your own design, write a handler that calls Subscription, Unsubscribe and Resubscribe on
+// [notifyq.Client.Suppressions]. Prepare hooks and custom providers receive the link as Delivery.UnsubscribeURL.
 func Handler(client *notifyq.Client, o Options) http.Handler {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	return &handler{client.Suppressions(), o, semaphore.NewWeighted(maxConnections)}

@@ -47,7 +47,7 @@ type Via struct {
 	// OptIn turns the channel off until the user turns it on.
 	OptIn bool
 	// UnlessRead cancels the job if the user has read the notice's inbox item. Turning it on does not affect jobs that a
-	// worker has already claimed.
+	// worker has already claimed. The category must also have the channel [Inbox].
 	UnlessRead bool
 	// Expire removes an [Inbox] item at Notice.ExpiresAt, or else after the ExpireAfter that the category's policy has when the
 	// notice is stored. It applies only to new notices.

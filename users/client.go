@@ -2,6 +2,20 @@
 // inboxes, and [Client.Notify] expands one event to a job for each user, channel and device.
 //
 // Start with [Open], which connects a client, templates and a worker. Writes can join the application's transaction; see [Client.In].
+//
+// # Warnings
+//
+// Calls warn of these probable mistakes:
+//   - A Via, address or device names a channel other than EMAIL, SMS and PUSH that no registered worker serves. Without workers,
+//     it names one of those three in the wrong case.
+//   - A user without Addresses replaces one who had some.
+//   - No channel of the category uses an entry of Notice.Extra, or a category with PUSH misses a device on a channel such as IOS.
+//   - Config.URL ends in /me.
+//   - A declaration differs from an operator's change, or reverts a later declaration.
+//
+// They are logged even if the caller collects them with [notifyq.Client.WithWarnings]. Except for declarations, each text is
+// logged once an hour, and at most 100 in that time. Calls in the application's transaction are checked too, but only against the
+// channels that [Open] was given.
 package users
 
 import (
@@ -33,6 +47,7 @@ import (
 type Config struct {
 	// URL is the public address below which /me/ is served, such as "https://example.com". Do not include /me. Unsubscribe
 	// links need it, and also Policy.Unsubscribe on their category.
+	// Without it, a user's job gets the link for its address, from WorkerConfig.UnsubscribeURL.
 	URL string
 	// Templates renders notices. Without it, Notice.Extra holds the payloads.
 	Templates *templates.Set
@@ -40,6 +55,7 @@ type Config struct {
 	// from one day to ten years, and defaults to 90 days.
 	Retention time.Duration
 	// Origins lists up to 100 other sites, such as "https://app.example.com", whose scripts may call [Client.Handler]. "*" allows all.
+	// A listed origin may send any request header, such as traceparent.
 	Origins []string
 	// TokenKeys keeps a copy of the database from creating valid tokens. Each of up to 16 keys is 32 random bytes in base64. The first
 	// signs the result of [Client.Token], and all are accepted. Links do not depend on them.
@@ -133,6 +149,12 @@ func (c *Client) ForTenant(tenant string) *Client {
 }
 
 // In returns a client that reads and writes in tx. A call that is refused changes nothing, and leaves tx usable.
+//
+// Each call that writes uses a savepoint. PostgreSQL caches 64 subtransactions for each session. Beyond that, queries in all
+// sessions can slow down until tx commits, because they must read pg_subtrans. Put many users in one notice, or commit after
+// about 50 calls.
+//
+// A typical Notify takes three round trips, or four in a transaction in pgx's cache_describe mode.
 func (c *Client) In(tx pgx.Tx) *Client {
 	in := *c
 	in.tx, in.sqlTx, in.broken = tx, nil, cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
@@ -140,6 +162,10 @@ func (c *Client) In(tx pgx.Tx) *Client {
 }
 
 // InSQL is like [Client.In] but takes a database/sql transaction.
+//
+// With sqlx or bun, pass tx.Tx, because a wrapper's statements are prepared on every call.
+//
+// A typical Notify takes seven round trips with the pgx driver. lib/pq takes eleven, or seven with binary_parameters=yes.
 func (c *Client) InSQL(tx notifyq.SQLTx) *Client {
 	in := *c
 	in.tx, in.sqlTx, in.broken = nil, tx, cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))

@@ -134,6 +134,13 @@ update @user_contacts c set removed_at = statement_timestamp(), subscription = n
 //
 // A token belongs to one user of a tenant. If another user had it, that user's waiting jobs for it are cancelled, and their
 // unsubscribes and use of rate limits no longer count. The call also removes a suppression with [notifyq.SuppressionInvalid].
+//
+// A STOP, a complaint or an operator's block on the token stays. The previous owner's unsubscribes end even if that owner was
+// erased. An unsubscribe stays in two cases, because it may be the new owner's: it arrived after the previous owner was erased,
+// or the token itself was erased. A job never moves to another device.
+//
+// The call holds an advisory lock for each new or changed device until its transaction ends, so import at most 1,000 in one
+// transaction. An unchanged device takes no such lock, and does not wait for another registration.
 func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 	device, err := c.checkDevice(id, d)
 	if err != nil {

@@ -54,6 +54,8 @@ select x.n, c.channel, c.address, c.device, c.dead, c.registered_at, c.removed_a
 )
 
 // List returns a page of users, or of those that a search finds. It includes users whose erasure has not finished.
+//
+// A page has 50 users by default, and up to 1,000. A search term has at most 2,048 bytes.
 func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err error) {
 	tenant, after, err := c.checkList(&p)
 	if err != nil {

@@ -54,6 +54,9 @@ delete from @users u where u.ref = $2::uuid`
 // The work takes several transactions, so a client from [Client.In] or [Client.InSQL] cannot call it. It first waits for open
 // transactions that have notified or changed the user. After an error, or if InFlight is not zero, repeat the call. Until it
 // finishes, the user counts as unknown and [Client.Put] refuses the ID. An unknown user is not an error.
+//
+// A user's latest 50 past addresses and 50 past devices are kept for this call. It spares a national phone number that matches
+// numbers in several countries, but still erases the user's own jobs.
 func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (total notifyq.Erased, err error) {
 	err = cmp.Or(c.broken, c.checkID("ID", id), c.core.CheckText("Actor", op.Actor, 255), c.core.CheckText("Reason", op.Reason, 255))
 	if err != nil {

@@ -75,6 +75,8 @@ func (s skip) outcome(channel notifyq.Channel) Outcome {
 // that [Client.Notify] skipped, and the jobs that the application has scheduled with Notification.User. It has no message's content.
 //
 // It returns [notifyq.ErrNotFound] for an unknown user. A client from [Client.In] or [Client.InSQL] cannot call it.
+//
+// A page has 10 notices by default, and up to 50.
 func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profile Profile, err error) {
 	at := make([]uuid.UUID, 2) // see readPage
 	if p.Cursor != "" {

@@ -27,6 +27,8 @@ import (
 //
 // It first records op in the audit log, and requires its Reason. It returns [notifyq.ErrNotFound] for an unknown user. After any
 // error, what it has written is not valid JSON. A client from [Client.In] or [Client.InSQL] cannot call it.
+//
+// Its size has no limit. Over HTTP and in the console, an export may take 15 minutes.
 func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.Operation) error {
 	u, err := c.disclose(ctx, "export_user", id, op)
 	if err != nil {

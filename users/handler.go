@@ -72,6 +72,10 @@ func (cfg *Config) checkHandler() (err error) {
 //
 // The bodies of requests and responses hold at most 32 MiB, and those of one user 8 MiB. A user who needs more gets 429. In
 // package users/api, they count against the API's MaxMemoryBytes instead.
+//
+// A process reads the counts of its open streams in one query a second. A stream stays open during a database outage. It is
+// exempt from the server's WriteTimeout, but ends if a write blocks for 10 seconds. Its event "inbox" has the members unread,
+// unseen and newestId.
 func (c *Client) Handler() http.Handler {
 	base := *c
 	base.tx, base.sqlTx = nil, nil

@@ -110,7 +110,8 @@ type Selection struct {
 	// IDs has at most 1,000 entries.
 	IDs []uuid.UUID
 	// UpTo is the InboxPage.UpTo of the page that the user saw. It selects the items on all pages of that list, except those
-	// that have arrived since.
+	// that have arrived since. An item whose transaction commits after the page was read counts as arriving later, unless it is
+	// older than 100 unread ones.
 	UpTo string
 	// Key, Group or Category selects all items that have it.
 	Key, Group, Category string
@@ -200,6 +201,9 @@ func (p *InboxParams) check() (states []int16, before uuid.UUID, err error) {
 }
 
 // Inbox returns a page of a user's inbox and its counts, or [notifyq.ErrNotFound].
+//
+// It makes scheduled items appear if they are due, except in a read-only transaction. They appear at the top. A scheduled item
+// counts against the tenant's cap until it expires, and never appears if it expires first.
 func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage, error) {
 	states, before, err := p.check()
 	if err != nil {

@@ -37,11 +37,11 @@ type Notice struct {
 	// Key identifies the event, in 1 to 180 bytes. Each user gets it once, so a large audience can share a key across calls.
 	// The idempotency keys of its jobs start with Key and a slash.
 	Key string
-	// Category must have been declared with [Client.SetCategory].
+	// Category must have been declared in Setup.Categories or with [Client.SetCategory].
 	Category string
 	// To has the IDs of up to 1,000 users. Duplicates are ignored.
 	To []string
-	// Template defaults to Category. Data is a JSON object of at most 60 KiB with its variables.
+	// Template has at most 255 bytes, and defaults to Category. Data is a JSON object of at most 60 KiB with its variables.
 	Template string
 	Data     json.RawMessage
 	// Extra adds members, such as attachments or a sender, to the payloads of a channel. Without Config.Templates, it holds
@@ -50,6 +50,7 @@ type Notice struct {
 	// DigestKey separates a user's digests, such as one for each discussion. It has at most 180 bytes.
 	DigestKey string
 	// Local reads the date and clock of SendAt and ExpiresAt in each user's time zone. A user without one gets them unchanged.
+	// A time that daylight saving time repeats is its first occurrence. One that it skips is an hour later on the clock.
 	Local bool
 
 	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at SendAt, and stays after ExpiresAt
@@ -84,7 +85,24 @@ type Result struct {
 // the users got a different notice with the same key. It also returns the refusals of [notifyq.Client.Schedule].
 //
 // If the inbox items exceed the tenant's cap, it returns [notifyq.ErrCapReached]. An essential category that has other channels
-// is instead sent without its items, and with a warning.
+// is instead sent without its items, and with a warning. A user with no other channel is then unreached, so a repeated request
+// tries again. An essential notice is also sent if its shared texts exceed the tenant's cap on content. Each job then stores its
+// own copy.
+//
+// A job that would be due at once is not stored if the user has turned its channel off. With Notice.Local or Via.Delay, a job
+// that would expire within 10 seconds of its due time is left out. A repeated request has no warning for the users in
+// Result.Replayed.
+//
+// A notice to 10 or more users stores Data of at least 1 KiB once, as shared content. The same holds for up to 39 such strings in
+// Extra. Sensitive notices and digest items share nothing.
+//
+// Notify checks every recipient, but renders and validates only one job for each channel and locale. It does so for each job if:
+//   - The client has a validator of your own: Validate, ValidateSender, or an entry in Payloads other than a provider's Check.
+//     Pass smtp.Check itself, not a function that calls it.
+//   - The notice is sensitive, its Data has a $contentRef, or the job is for a browser's subscription.
+//
+// A repeated sensitive notice is compared by a hash that is keyed with the user's secret, and that stays for Config.Retention.
+// Both are in the database, so a person who can read it can still find a short code by trying every value.
 func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if err := cmp.Or(c.broken, c.checkNotice(&n)); err != nil {
 		return Result{}, err

@@ -69,6 +69,13 @@ type Observer interface {
 //
 // An operator's change to a category or policy stays until a process declares a value that it never had before. Otherwise, the
 // declaration of the process that started last applies. A warning names the values that are lost in either way.
+//
+// Changes are in the audit log as set_category, delete_category and set_policy. Open recognizes earlier declarations by its own
+// entries, whose actor is users.Open. If those are deleted, every declaration counts as new. A category and its policy are
+// compared separately. Any number of processes can start at once.
+//
+// The application's own Validate, Resolve and Prepare hooks still run. Open does not set Client.Recipients, because that depends
+// on the country. A payload must suit every provider in a route's failover list, or else one of its accounts.
 func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	channels := slices.Concat(slices.Collect(maps.Keys(s.Worker.Providers)), slices.Collect(maps.Keys(s.Remote)))
 	slices.Sort(channels)
@@ -258,6 +265,8 @@ func within(prefix string, err error) error {
 
 // Mount adds the routes to which Config.URL leads: /me/ for [Client.Handler], and /unsubscribe/ for jobs without a user. They have
 // their own credentials, so do not put mux behind authentication or CSRF protection.
+//
+// Call it in at least one process at Config.URL. [Open] cannot tell whether its links lead anywhere.
 func (a *App) Mount(mux *http.ServeMux) {
 	mux.Handle("/me/", a.Users.Handler())
 	mux.Handle("/unsubscribe/", unsubscribe.Handler(a.Queue, unsubscribe.Options{
@@ -274,6 +283,8 @@ func (a *App) WorkerConfig() notifyq.WorkerConfig {
 
 // Run runs [Client.Run], the observers, and a worker if the process has providers. It returns when ctx is done and they have
 // stopped, with the result of [notifyq.Worker.Run].
+//
+// With a metrics.Collector for App.Queue as an observer, it samples the queue, and measures the worker and its providers.
 func (a *App) Run(ctx context.Context, observers ...Observer) error {
 	cfg := a.WorkerConfig()
 	var worker *notifyq.Worker

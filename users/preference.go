@@ -421,7 +421,8 @@ func (c *Client) preferences(ctx context.Context, id string, linked subject) (li
 // An opt-out is also an entry of the suppression list, so it stops jobs that name only the user's address. Opting in
 // removes the address's unsubscribe entry for that category. Any other suppression stays, and is returned in
 // Preference.Blocked. A change on a channel with an address causes the event [notifyq.TopicSuppressionAdded] or
-// [notifyq.TopicSuppressionRemoved], as an unsubscribe link does.
+// [notifyq.TopicSuppressionRemoved], as an unsubscribe link does. There is no event while another user's opt-out
+// keeps the address unsubscribed.
 func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
 	return c.setPreferences(ctx, id, fromAPI, subject{}, changes)
 }

@@ -43,6 +43,10 @@ type Retracted struct {
 //
 // Finding nothing is a warning instead of an error, because a notice may have reached nobody. The call is safe to repeat.
 // If it has taken a notice back, it is recorded in the audit log.
+//
+// The call is one transaction, and leaves the payloads of jobs until their retention ends. At REPEATABLE READ and above, it and
+// [Client.Notify] cause a serialization failure if their snapshot has missed the other call. Retract needs a second connection
+// for that check, and briefly opens one if the pool has none to spare.
 func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err error) {
 	switch {
 	case (r.Key == "") == (r.Group == ""):

@@ -16,6 +16,13 @@ const (
 
 // Run deletes notices and inbox items after Config.Retention, and removes dead devices, in all tenants. Any number of processes
 // may call it. It logs database errors and retries, and returns nil when ctx is done.
+//
+// It does both about once a minute, and deletes in batches of 1,000. At its start, it catches up on the last week's suppressions.
+//
+// A dead device and its Web Push keys are kept for a week. Removing its suppression in that time restores it at once, which
+// undoes a push service's false report. That does not apply if the device was since removed, erased, replaced by a newer one or
+// registered by another user. A device that was registered after the time in APNs' 410 response is neither removed nor
+// suppressed.
 func (c *Client) Run(ctx context.Context) error {
 	switch {
 	case c.broken != nil:
