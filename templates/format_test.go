@@ -176,10 +176,12 @@ func TestFormatsOfAnSMSStayInGSM(t *testing.T) {
 	assert.Equal(t, "май", formats{language: "ru", gsm: true}.date(august.AddDate(0, -3, 0), "January"))
 }
 
-func TestTheLanguagesGuidesExampleRendersAsItSays(t *testing.T) {
-	guide, err := os.ReadFile("../docs/guides/languages.md")
+func TestTheGuidesTranslationRendersAsItSays(t *testing.T) {
+	guide, err := os.ReadFile("../docs/guides/templates.md")
 	require.NoError(t, err)
-	source := strings.TrimSpace(strings.Split(string(guide), "```")[1])
+	_, example, found := strings.Cut(string(guide), "`invoice/email.de.tmpl`:\n\n```text\n")
+	require.True(t, found)
+	source, _, _ := strings.Cut(example, "\n```")
 	set, err := New(Config{FS: fstest.MapFS{"invoice/email.de.tmpl": {Data: []byte(source)}}})
 	require.NoError(t, err)
 	payload, err := Payload("invoice", "de-AT", map[string]any{"date": "2030-03-05", "count": 1200, "cents": 123456750})

@@ -314,7 +314,7 @@ func openDKIMSignsOneClick(t *testing.T, h *mailHost) {
 	}
 	defaults := signed("ann", "")
 	require.Subset(t, defaults, []string{"From", "Subject", "List-Unsubscribe"})
-	require.ElementsMatch(t, append(defaults, "List-Unsubscribe-Post"), signed("bob", recipe(t, "unsubscribe.md", "SignHeaders")))
+	require.ElementsMatch(t, append(defaults, "List-Unsubscribe-Post"), signed("bob", recipe(t, "preferences.md", "SignHeaders")))
 }
 
 func privateCAIsTrusted(t *testing.T, h *mailHost) {

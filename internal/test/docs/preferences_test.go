@@ -1,0 +1,21 @@
+package docs_test
+
+import (
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/unsubscribe"
+	"github.com/notifyq/notifyq/users"
+)
+
+// The snippets of docs/guides/preferences.md.
+func _(people *users.Client, cfg *notifyq.WorkerConfig) {
+	list, err := people.SetPreferences(ctx, "u42", users.Preference{Category: "mention", Channel: notifyq.ChannelEmail, Enabled: false})
+	use(list, err)
+
+	link, err := people.PreferencesURL(ctx, "u42")
+	use(link, err)
+
+	mux.Handle("/unsubscribe/", unsubscribe.Handler(client, unsubscribe.Options{}))
+	cfg.UnsubscribeURL = "https://example.com/unsubscribe" // in every WorkerConfig
+	err = client.Policies().Update(ctx, "newsletter", func(p *notifyq.Policy) { p.Unsubscribe = true }, notifyq.Operation{})
+	check(err)
+}
