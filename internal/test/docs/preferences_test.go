@@ -8,7 +8,9 @@ import (
 
 // The snippets of docs/guides/preferences.md.
 func _(people *users.Client, cfg *notifyq.WorkerConfig) {
-	list, err := people.SetPreferences(ctx, "u42", users.Preference{Category: "mention", Channel: notifyq.ChannelEmail, Enabled: false})
+	list, err := people.SetPreferences(ctx, "u42", users.Preference{
+		Category: "mention", Channel: notifyq.ChannelEmail, Enabled: false,
+	})
 	use(list, err)
 
 	link, err := people.PreferencesURL(ctx, "u42")
