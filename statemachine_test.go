@@ -3,6 +3,7 @@ package notifyq
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -16,7 +17,33 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/manual"
 )
+
+var updateManual = flag.Bool("update", false, "regenerate the table in docs/reference/jobs.md")
+
+func TestReferenceListsTransitions(t *testing.T) {
+	t.Parallel()
+	var table strings.Builder
+	table.WriteString("| From | By a worker | By a caller | By a delivery report | By a [replay](../guides/restore.md) |\n")
+	table.WriteString("|---|---|---|---|---|\n")
+	for _, from := range statuses {
+		fmt.Fprintf(&table, "| `%s` |", from)
+		for _, transitions := range []map[Status][]Status{automaticTransitions, operatorTransitions, reportTransitions, replayTransitions} {
+			var targets []string
+			for _, to := range transitions[from] {
+				targets = append(targets, " `"+string(to)+"`")
+			}
+			table.WriteString(strings.Join(targets, ",") + " |")
+		}
+		table.WriteString("\n")
+	}
+	manual.Tables{
+		Page:    "docs/reference/jobs.md",
+		Command: "go test . -run TestReferenceListsTransitions -update",
+		Text:    table.String(),
+	}.Check(t, *updateManual)
+}
 
 func TestOnlyPendingAndProcessingAreNotTerminal(t *testing.T) {
 	t.Parallel()

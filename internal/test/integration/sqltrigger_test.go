@@ -33,11 +33,13 @@ func TestDocumentedTriggerWorksForARoleWithoutGrants(t *testing.T) {
 		create schema shop; grant all on schema shop to shop; set local search_path = shop, pg_catalog;
 		create table orders (id bigint primary key, email text); grant insert on orders to shop`))
 
-	page, err := os.ReadFile("../../../docs/guides/schedule-from-sql.md")
-	require.NoError(t, err)
-	for _, block := range strings.Split(string(page), "```sql\n")[1:] {
-		sql, _, _ := strings.Cut(block, "```")
-		require.NoError(t, run(sql))
+	for _, name := range []string{"guides/schedule.md", "reference/jobs.md"} {
+		page, err := os.ReadFile("../../../docs/" + name)
+		require.NoError(t, err)
+		for _, block := range strings.Split(string(page), "```sql\n")[1:] {
+			sql, _, _ := strings.Cut(block, "```")
+			require.NoError(t, run(sql))
+		}
 	}
 
 	// The trigger must not call the role's function, although it comes first in the session's search path.
