@@ -52,6 +52,11 @@ type ClientConfig struct {
 	//
 	// A lookup without a channel calls the function for every known channel and for the empty channel. Lookups also
 	// call it with the unnormalized recipient, to find jobs stored by older releases.
+	//
+	// The key is stored with each job, and a job whose recipient differs from it takes one more index entry. Setting the
+	// function on an existing queue does not affect delivery or idempotency. Searches find the earlier jobs regardless of
+	// case or number format, but aliases and internationalized domains match only as they were written. After you remove
+	// or change the function, search and erasure still find jobs by their address, but a recipient filter needs their old key.
 	RecipientKey func(channel Channel, recipient string) string
 	// Channels lists the custom channels for which RecipientKey returns channel-specific keys. Lookups find an unlisted
 	// channel only if it occurs in the latest 5,000 jobs, was ever paused, or ever had an open circuit.
@@ -65,9 +70,11 @@ type ClientConfig struct {
 	// Recipients holds an optional function for each channel that validates a normalized recipient and returns it in
 	// the form that the provider requires, such as recipients.Email or recipients.E164. The result is stored and
 	// delivered. Errors are handled as for Payloads. Each subchannel needs its own entry, as it needs its own provider.
+	// The client logs a warning if it has none. An entry may be nil.
 	Recipients map[Channel]func(recipient string) (string, error)
 	// Validate, if set, checks rules that involve several fields. It runs after Recipients and Payloads, with defaults
-	// applied. Errors are handled as for Payloads.
+	// applied. Errors are handled as for Payloads. Call the providers' remaining checks from it: message.Senders.Check,
+	// ses.CheckRecipient, resend.CheckRecipient, postmark.CheckRecipient or webpush.CheckEndpoint.
 	Validate func(n Notification) error
 	// ValidateSender is like Validate and runs after it, but also receives the list that [TenantSenders] stores for the
 	// tenant; see message.Senders.With. stored is nil if there is no list, and may be nil if the payload has no "from".

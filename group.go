@@ -15,6 +15,13 @@ import (
 )
 
 // Group controls the jobs that have the same Notification.Group, in one tenant or in all.
+//
+// Resuming or cancelling updates the first 1,000 jobs in the call, and workers update the rest. With PollOnly, they start
+// within RecoveryInterval. While a group is paused, workers set each job's next attempt to 9999-12-31 as it becomes due.
+// The job then no longer counts as lag.
+//
+// A group of more than 100 jobs takes turns with its tenant's other jobs. Two such groups of a tenant have a 1 in 256 chance
+// of sharing a turn, and their jobs are then claimed in order of due time.
 type Group struct {
 	c      *Client
 	target group.Target
@@ -41,6 +48,9 @@ func (g Group) InTenant(tenant string) Group {
 // A pause in all tenants also covers tenants that schedule their first jobs later. It is independent of a tenant's own
 // pause: resuming one leaves the other in force. Cancelling in all tenants ends both, except the own pause of a
 // tenant that has no jobs in the group.
+//
+// A change has one audit entry. Unless it is a pause, it waits for open transactions that changed the group. It divides its
+// first 1,000 jobs among the first 20 tenants. Its cost grows with the number of tenants, but not with their jobs.
 func (g Group) InAllTenants() Group {
 	g.target.Tenant, g.target.Defaulted, g.err = store.AllTenants, false, g.c.checkWhole("this group covers all tenants")
 	return g
@@ -64,7 +74,7 @@ type GroupPause struct {
 	Paused  bool // true after a resumption if a pause in all tenants remains
 	Tenants int  // tenants that have jobs in the group; set only with [Group.InAllTenants]
 	// Warning says that nothing matched, or that the call did less than you may expect. It suggests a name that differs
-	// only in case. For an unscoped client, it also names other tenants that have the group. Do not parse it.
+	// only in case. For an unscoped client, it also names up to three other tenants that have the group. Do not parse it.
 	Warning string
 }
 
@@ -221,6 +231,7 @@ type GroupProgress struct {
 	// EstimatedEnd is based on the rate of the last five minutes, and is never before the last due time. It is zero if
 	// the group is finished, paused or being cancelled, or if all its jobs are due and none finished recently. It
 	// ignores fallbacks that wait for their primaries.
+	// A job on a [CategoryLimit]'s waitlist counts as due at the limit's next opening.
 	EstimatedEnd time.Time
 
 	PausedInAllTenants bool   // resuming the group in one tenant does not end the pause
@@ -300,6 +311,7 @@ var groupCursor = cursorFormat[store.GroupKey]{
 
 // ListGroups returns a page of the groups that have jobs, ordered by name and then by tenant. next is empty on the last
 // page. The cost of a page does not depend on the number of groups or jobs.
+// The list omits a paused group that has no jobs.
 func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []GroupSummary, next string, err error) {
 	tenant, badTenant := c.narrow(p.Tenant)
 	after, badCursor := groupCursor.decode(p.Cursor)

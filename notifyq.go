@@ -88,6 +88,11 @@ type Notification struct {
 	// The recipient is normalized before it is stored. Surrounding spaces and invisible characters are trimmed. For
 	// ChannelEmail they are also removed inside an address, but a space between two words is an error. For ChannelSMS,
 	// separators between digits are removed. IDs and tokens are only trimmed.
+	//
+	// The invisible characters are zero-width characters, byte order marks, soft hyphens and direction marks. The
+	// separators are spaces, hyphens, dots and parentheses, except "(0)". An email recipient without an @ and an SMS
+	// recipient with letters count as IDs. An empty local part or domain is an error. Quote a display name that contains
+	// an @, as in `"bob@example.com" <ann@example.com>`.
 	Recipient string
 	// Channel selects the provider. If no worker serves the channel, the job stays pending.
 	Channel Channel
@@ -120,6 +125,10 @@ type Notification struct {
 	// Replace cancels the group's unfinished jobs from earlier calls, in the transaction that stores this job. A job in
 	// flight gets no further attempt, and a failed one cannot be redriven.
 	// A replayed or rejected request cancels nothing, so use a new IdempotencyKey.
+	//
+	// Concurrent replacements wait for each other, and the last one remains. At REPEATABLE READ and above, the second
+	// transaction gets a serialization failure. Repeating the request of a cancelled or replaced job returns that job
+	// with a Warning.
 	Replace bool
 	// Category selects a stored policy, such as "marketing". It has the syntax of a channel name.
 	Category string
@@ -156,6 +165,15 @@ const (
 
 // Job is the current state of a notification, without its payload. It corresponds to a row of the notification_jobs
 // view. Times come from the database clock and are in UTC; times that do not apply are zero.
+//
+// A sent job has a Warning if, for example, its message was shortened, its template has a wrong date layout, cc readers
+// got its unsubscribe link, or a digest's default summary left out its items' HTML or attachments.
+//
+// Warning also names up to five payload members that a built-in provider ignored, starting with the misspelled ones. It
+// omits names that could be an address, a number or a token. A member is misspelled if it is one typo away from a member
+// that the provider reads and the payload lacks. Case, '_', '-' and a final 's' are not compared. Only misspelled members
+// are a health problem, and the mock provider reports no others. The HTTP provider forwards the whole payload, and never
+// warns. A sensitive job's provider warning is withheld, so [Client.Health] does not count it.
 type Job struct {
 	ID             uuid.UUID // also the delivery key of every attempt
 	Status         Status

@@ -481,6 +481,9 @@ func (c *Client) logRefusal(event string, op Operation) func(Job) {
 // SQLTx is a database/sql transaction that uses the pgx or lib/pq driver. It is implemented by *sql.Tx, *sqlx.Tx,
 // bun.Tx, GORM's Statement.ConnPool, an ent.Tx generated with --feature sql/execquery, and a *sql.Conn after BEGIN. A
 // value without an open transaction, such as a *sql.DB, is rejected with [ErrInvalid].
+//
+// A transaction of ent's driver needs the type assertion tx.(notifyq.SQLTx). The SQLTx methods take one more round trip
+// than the Tx methods, to check session settings. They take more with bun and sqlx, which prepare each statement.
 type SQLTx interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }

@@ -45,11 +45,20 @@ type Policy struct {
 	// ExpireAfter acts as the ExpiresAt of jobs that have none, including essential jobs and those that already wait; see
 	// [Policies.CountExpired]. It counts from a job's ScheduledAt, or from its creation if that is later. The value is a whole
 	// number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the default policy.
+	//
+	// Scheduling a digest item that would expire within its window returns a Warning. A client notices the first policy
+	// with an expiry within 10 s.
 	ExpireAfter time.Duration
 }
 
 // CategoryLimit allows each recipient of a tenant at most Max notifications of the category in any sliding Window, across
 // all workers. A job counts once, from the start of its latest attempt, whether or not that succeeds.
+//
+// A new limit does not count earlier deliveries, and a lengthened Window may miss those older than the previous one.
+//
+// If many jobs wait for one recipient, an opening checks only the oldest: about twice Max, plus 16. The others are on a
+// waitlist, which a newer job cannot overtake. Their NextAttemptAt is the latest time of their next check. Jobs with a
+// fallback, fallbacks and retries that are assigned to a provider never join a waitlist, so every opening checks them.
 type CategoryLimit struct {
 	// Max is at least 1 and at most 10,000.
 	Max int
@@ -66,6 +75,9 @@ type CategoryLimit struct {
 const ReasonCategoryLimit = "category_limit"
 
 // QuietHours is a recurring period of the recipient's local time in which no attempt starts.
+//
+// If daylight saving time skips a period's end, the period ends at the change. If it repeats a quiet hour, both
+// occurrences are quiet.
 type QuietHours struct {
 	// From and Until are times of day, such as "21:00" and "08:00". If Until is earlier than From, the period ends on the
 	// next day. A whole day is "00:00" to "24:00".
@@ -192,6 +204,9 @@ type StoredPolicy struct {
 // Set creates or replaces a category's policy. It applies to attempts that start two seconds after the commit or later.
 // Jobs that are waiting for the previous policy are checked again. A warning names the values that it removes; see
 // [Client.WithWarnings]. To change only some fields, use [Policies.Update].
+//
+// The check of a waiting job can take a minute if the worker that deferred it has just stopped. Storing an identical
+// policy does not affect waiting jobs. The warning for a tenant's first override names the default's values that it hides.
 func (ps Policies) Set(ctx context.Context, category string, p Policy, op Operation) error {
 	return ps.set(ctx, ownTx, category, &p, op)
 }

@@ -17,6 +17,9 @@ import (
 //
 // Configure the same limits on all workers of a schema. A lowered limit applies from the next delivery. After a limit is
 // raised, waiting jobs keep their booked slots and new jobs use the additional ones.
+//
+// A job with no free slot before its ExpiresAt books nothing and expires. A worker logs one warning if a limit without a
+// Reserve defers a PriorityHigh job and also counts other jobs.
 type RateLimit struct {
 	// Max is at least 1 and at most 10,000.
 	Max int

@@ -71,6 +71,8 @@ func single(many []Scheduled, err error) (Scheduled, error) {
 //
 // The client notices the commit in the background and wakes the workers. If tx stays open for five more seconds, or the
 // process exits right after the commit, workers find the job at their next poll; see [Client.Wake] and [Client.WakeTx].
+// A single job starts within a few milliseconds. A stream of jobs is claimed every 35 ms, or every 70 ms above 1,000 jobs
+// a second. In other processes, only workers that listen are woken.
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
 	return single(c.scheduleIn(ctx, pgxTx(tx), []Notification{n}))
 }
@@ -357,6 +359,16 @@ type Fallback struct {
 //
 // A digest holds up to 1,000 items or 4 MiB; further items go into the next one. It is sent as a plain-text list unless
 // WorkerConfig.Prepare renders Delivery.Items. An item's payload is limited to 64 KiB and cannot reference content.
+//
+// Display names are ignored. Addresses that differ in case are combined only if they have the same recipient key. Each Web
+// Push endpoint gets its own digest, with the newest item's subscription. In the default summary, text with a Telegram
+// parse_mode becomes plain text, with each link's address after its label.
+//
+// A digest's ID derives from its items. Its CreatedAt is the end of its window, or its last item's time if that is later.
+// Its ScheduledAt is when it was built, for example after quiet hours. A worker builds up to 100 digests in one
+// transaction, and sends them without waiting for the remaining windows to be closed.
+//
+// As for any job, repeated worker crashes can exhaust an item's low MaxAttempts. Redrive the item then.
 type Digest struct {
 	// Key optionally separates a recipient's digests, such as one for each discussion. It has at most 255 bytes.
 	Key string

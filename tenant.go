@@ -405,6 +405,15 @@ func checkLimitedTenant(tenant string) error {
 
 // Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one. Further
 // jobs wait, as they do for a tenant's [Quota]. [Client.ChannelStates] returns the budgets and their use.
+//
+// Workers take turns to admit jobs under a budget. A worker that freezes during its turn delays every channel with a budget
+// for about 5 s. The first budget takes the day's earlier jobs from the workers' statistics, which can lack each worker's
+// last 10 s. While any budget exists, all channels are counted exactly. Erasure, purges and retention do not change the count
+// of sent jobs, but deleting a job with an unknown outcome frees its unit.
+//
+// [Client.Health] names the tenant that used the most, and its main category among the newest 20,000 finished jobs. It
+// suggests a cancellation from the newest 10,000 due jobs of each channel and priority, if the largest waiting share exceeds
+// a quarter of the budget or 1,000 jobs. A smaller share must be below PriorityHigh, and from that tenant and category.
 type Budget struct {
 	Daily int64 // between 1 and 1,000,000,000
 	// Reserve keeps that much of Daily for PriorityHigh jobs. It must be less than Daily.

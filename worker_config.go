@@ -155,6 +155,10 @@ type WorkerConfig struct {
 	// as "+44", excluded prefixes such as "!+4470", and exact recipients. A job with any other recipient, cc or bcc fails with
 	// [ReasonNotAllowed]. The worker also sends nothing to tenants' webhook endpoints. [NewWorker] logs a warning about an
 	// entry that probably matches nobody, such as "49" without its plus sign.
+	//
+	// A display name is ignored, but one that contains an @ must be in quotes. A provider that takes recipients from other
+	// places than Recipient, to, cc, bcc and the headers must check them itself. [Client.Health] reports refusals, held
+	// webhooks and workers whose lists differ.
 	AllowedRecipients []string
 	// AllowedRecipientsByChannel has lists that each limit only one channel and its subchannels, and hold back no webhooks.
 	// A job must match every list that applies to it. Each key must cover a channel in Providers.

@@ -152,7 +152,7 @@ func TestSystemCurlCommandsOfTheGuidesSucceed(t *testing.T) {
 	}
 	s := serve(t, manyKeys(t))
 	command := regexp.MustCompile(`(?m)^curl "\$NOTIFYQ_URL(?:\\\n|'[^']*'|[^'\n])*`)
-	for guide := range strings.FieldsSeq(`schedule email reminders campaigns categories digests fallback sensitive priorities
+	for guide := range strings.FieldsSeq(`schedule email campaigns limits digests login-codes
 		find-notifications personal-data suppressions suppression-csv usage`) {
 		text, err := os.ReadFile("../docs/guides/" + guide + ".md")
 		require.NoError(t, err)

@@ -30,7 +30,7 @@ func Email(recipient string) (string, error) {
 
 // E164 returns a function for notifyq.ClientConfig.Recipients that converts a phone number to E.164, as the built-in
 // SMS providers require. With the Country "GB", 020 7946 0123 becomes +442079460123. Without a Country, national
-// numbers are rejected. Like [Keys], E164 panics if cfg is invalid.
+// numbers are rejected. Extensions and letters are always rejected. Like [Keys], E164 panics if cfg is invalid.
 func E164(cfg Config) func(recipient string) (string, error) {
 	if err := cfg.Check(); err != nil {
 		panic("recipients.E164: " + err.Error())

@@ -11,7 +11,8 @@
 //   - SMS: 0171 1234567, 0049 171 1234567 and +49 171 1234567 have the same key.
 //   - Other channels: the recipient is unchanged, because push tokens are case-sensitive.
 //
-// A recipient that is not a valid address or phone number keeps its default key.
+// A recipient that is not a valid address or phone number keeps its default key. The package adds several
+// megabytes of phone number rules to a binary.
 //
 // A custom channel can reuse the rules of a built-in channel:
 //
