@@ -158,6 +158,19 @@ func TendPool(cfg *pgxpool.Config) {
 }
 
 // NewClient validates cfg and returns a client. It does not connect to the database. The caller must close the pool.
+//
+// # Pool hooks
+//
+// An application with row-level security often selects its tenant in the pool's PrepareConn or BeforeAcquire hook. The hook gets
+// the values of the context that was passed to notifyq. So does the background work that a call causes, such as waking workers.
+// Pass [Client.ScheduleTx] the context that began the transaction. Workers and relays use the context of their Run.
+//
+// With such a hook, concurrent Schedule, Get and RecordReports calls do not share a statement, and the console caches no data.
+// For the highest throughput, use [Client.ScheduleMany] or a pool without a hook. Use [Client.WakeTx] instead of [Client.Wake].
+//
+// If the hook refuses a connection for background work, that work pauses for a minute, and workers find the jobs by polling. If it
+// panics there, the client logs panic.recovered and stops that work until the process restarts. pgx loses one connection of the
+// pool with each panic, so return an error instead.
 func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
@@ -382,6 +395,9 @@ type readAgeKey struct{}
 
 // WithReadAge returns a context that records the staleness of reads in the returned [ReadAge]. Only reads served by
 // ClientConfig.Reads can be stale.
+//
+// The replica is compared with the primary once a second. Amazon Aurora's readers report neither their WAL position nor their
+// replay time, so their age is unknown. That is tested with a simulation, not with Aurora.
 func WithReadAge(ctx context.Context) (context.Context, *ReadAge) {
 	age := &ReadAge{}
 	return context.WithValue(ctx, readAgeKey{}, age), age
@@ -443,6 +459,7 @@ func (c *Client) read(ctx context.Context, limit time.Duration, query func(ctx c
 // servers accept a new key within a second, and reject a revoked one within five.
 //
 // Changes return [ErrKeysNotGranted] unless the database role owns the schema or may execute its function change_tenant_key.
+// That function audits every change. It refuses the name of a key for all tenants, and the scope tenants.
 type TenantKeys struct{ c *Client }
 
 // TenantKeys returns a handle for tenants' API keys. It requires a client with access to all tenants.

@@ -40,6 +40,18 @@ import (
 var ErrDrainTimeout = errors.New("not drained in time")
 
 // Worker claims due jobs, delivers them and records the outcomes. Any number of workers can share a database.
+//
+// # Long transactions
+//
+// An open transaction in any table of the database keeps the dead rows of every job since it began. Claims, quotas and backlog
+// counts skip those rows, except that quotas and backlog counts read them all on Citus. These costs grow until it ends:
+//
+//   - Each worker spends up to an eighth of one connection's time searching for jobs that commit more than a second late.
+//   - A backlog with a limit is counted in full every 3 to 20 s, in a caller's transaction. Above half of the limit, each call
+//     counts it, or one call a second above 1,000 jobs.
+//   - Each update of a tenant's send rate reads that tenant's earlier updates.
+//   - Claims cannot skip anything after the oldest due job of their channel and priority, such as a job of a paused tenant.
+//   - Recovery, expiry, [Client.Stats] and [Client.Health] read all dead rows.
 type Worker struct {
 	cfg         WorkerConfig
 	pool        *pgxpool.Pool

@@ -16,4 +16,7 @@
 // [http.Server] read and write timeouts are your server's responsibility. API keys, health checks and the OpenAPI
 // document are features of notifyq-api and are not included. For metrics and the web console, see the metrics and
 // console packages. Package users/api adds the routes for users.
+//
+// notifyq-api uses a ReadHeaderTimeout of 5 seconds, a ReadTimeout of 30 seconds and a WriteTimeout of 60 seconds. The JSON form of
+// /metrics also exists only there.
 package httpapi

@@ -36,7 +36,8 @@ type Config struct {
 	// not be checked: the handler logs the error and responds with 503. The error text is never sent to the caller.
 	//
 	// Browsers attach cookies automatically, so the handler rejects cross-origin POST and DELETE requests from browsers
-	// with 403 unless they carry a bearer token.
+	// with 403 unless they carry a bearer token. If Authenticate accepts both tokens and cookies, it must reject an invalid
+	// token instead of falling back to the cookie. Keep credentials out of its errors, because they are logged.
 	Authenticate func(r *http.Request) (Identity, error)
 
 	// Channels lists the channels that callers may use. If it is empty, any channel is accepted.

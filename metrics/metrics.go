@@ -36,7 +36,8 @@ type Config struct {
 	Client Source
 	// Pool, if set, provides the notifyq_db_pool_* metrics.
 	Pool *pgxpool.Pool
-	// Binary is the value of the binary label of notifyq_build_info. The default is "embedded".
+	// Binary is the value of the binary label of notifyq_build_info. The default is "embedded". Set it to "notifyq-api" to
+	// include this service in the alert NotifyqNoAPI.
 	Binary string
 	// Logger receives a metrics.sample_failed event when sampling starts to fail. If it is nil, nothing is logged.
 	Logger *slog.Logger

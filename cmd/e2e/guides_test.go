@@ -71,6 +71,7 @@ func followGuides(t *testing.T, smtpURL string, log, mail *output) (base, key st
 	shell := exec.Command("bash", "-c", guideShell+commands+"echo \"followed with $USERS_KEY.\"\nread -r || true") //nolint:noctx // it ends with its input
 	shell.Env = append(cloudtest.Environ(), "HOME="+home, "PATH="+home+"/go/bin:/usr/bin:/bin", "BUILT="+binaries.Dir(t), "PORT="+ports[0],
 		"NOTIFYQ_URL=the guide must set this", "USERS=true", "PUBLIC_URL=https://notify.shop.example", "GORACE=atexit_sleep_ms=0")
+	shell.Dir = home // the guides write key files
 	shell.Stdout, shell.Stderr = log, log
 	input, err := shell.StdinPipe()
 	require.NoError(t, err)

@@ -18,7 +18,7 @@ import (
 // psql stands in for Flyway, which also sends one statement at a time.
 func TestSystemMigrationToolRecipes(t *testing.T) {
 	begin(t)
-	guide, err := os.ReadFile("../../docs/guides/migration-tools.md")
+	guide, err := os.ReadFile("../../docs/guides/database.md")
 	require.NoError(t, err)
 	current, oldScript := filepath.Dir(binary(t, "notifyq-api")), writeOldScript(t)
 	for tool, apply := range map[string]string{

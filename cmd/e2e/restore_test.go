@@ -33,7 +33,7 @@ type drill struct {
 	events strings.Builder
 }
 
-// It follows docs/guides/backup.md. The gateway does not deduplicate.
+// It follows docs/guides/restore.md. The gateway does not deduplicate.
 func TestSystemRestoreDrill(t *testing.T) {
 	begin(t)
 	rounds, _ := strconv.Atoi(os.Getenv("NOTIFYQ_TEST_RESTORE_ROUNDS"))

@@ -1,5 +1,5 @@
 // Command embed is a service that embeds notifyq with everything that production needs. It imports only public packages,
-// so you can copy it into your own module. docs/guides/production.md explains each part and lists the settings.
+// so you can copy it into your own module. docs/guides/embed.md explains the main parts and lists the settings.
 package main
 
 import (
@@ -189,6 +189,7 @@ func (s *service) newWorker() (*notifyq.Worker, error) {
 	})
 }
 
+// A receiver on a private address must be listed in WEBHOOK_ALLOW_CIDRS.
 func (s *service) newPublisher() (notifyq.Publisher, error) {
 	cfg := webhook.Config{URL: s.env("WEBHOOK_URL"), Secrets: strings.Split(s.env("WEBHOOK_SECRET"), ",")}
 	for cidr := range strings.FieldsFuncSeq(s.env("WEBHOOK_ALLOW_CIDRS"), func(r rune) bool { return r == ',' }) {
@@ -201,6 +202,7 @@ func (s *service) newPublisher() (notifyq.Publisher, error) {
 	return webhook.New(cfg)
 }
 
+// Pipe the bounce mailbox to /reports/smtp. With a vendor, set its secret instead, and call Client.ExpectReports at startup.
 func (s *service) publicRoutes() (http.Handler, error) {
 	bounces, err := reports.New(reports.Config{
 		Client:     s.client,
@@ -237,6 +239,7 @@ func (s *service) privateRoutes() http.Handler {
 	return mux
 }
 
+// postOrder stands for your own API. It has no authentication, so anyone who reaches its port can send email.
 func (s *service) postOrder(w http.ResponseWriter, r *http.Request) {
 	err := s.placeOrder(r.Context(), r.FormValue("id"), r.FormValue("email"))
 	switch {
@@ -267,6 +270,7 @@ func (s *service) status(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// Grant more than reading only to named users, because the audit log records Actor.
 func (s *service) viewer(r *http.Request) (console.Viewer, error) {
 	_, password, _ := r.BasicAuth() // replace this with your own sign-in
 	if subtle.ConstantTimeCompare([]byte(password), []byte(s.env("CONSOLE_PASSWORD"))) != 1 {

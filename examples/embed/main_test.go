@@ -34,18 +34,21 @@ const (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-func TestGuideShowsTheWholeProgram(t *testing.T) {
+func TestGuideQuotesTheProgram(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/production.md")
+	page, err := os.ReadFile("../../docs/guides/embed.md")
 	require.NoError(t, err)
 	source, err := os.ReadFile("main.go")
 	require.NoError(t, err)
-	var blocks []string
-	for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-		blocks = append(blocks, block[1])
+	// The sections from this heading on have their own snippets.
+	excerpts, _, found := strings.Cut(string(page), "### Export metrics")
+	require.True(t, found)
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(excerpts, -1)
+	require.NotEmpty(t, blocks)
+	indentation := regexp.MustCompile(`(?m)^\t+`)
+	for _, block := range blocks {
+		require.Contains(t, indentation.ReplaceAllString(string(source), ""), indentation.ReplaceAllString(block[1], ""))
 	}
-	_, afterImports, _ := strings.Cut(string(source), "\n)\n\n")
-	require.Equal(t, afterImports, strings.Join(blocks, "\n"))
 }
 
 func TestMissingSettingIsNamed(t *testing.T) {

@@ -6,10 +6,37 @@
 //	go run . -quick             # a smoke test; ignore its figures
 //	go run . -only drain,tenants -rounds 5
 //	go run . -only newsletter -cpuprofile profiles
+//	go run . -json rounds.json  # saves every round
 //
-// To compare two commits of notifyq, use .ci/bench-compare.
+// It needs an idle machine and the PostgreSQL server binaries. To compare a checkout with a release or a commit in alternating
+// rounds, run ".ci/bench-compare COMMIT -only drain,latency -rounds 10". If the quartiles of a ratio lie on both sides of 1, the
+// comparison shows no difference.
 //
 // The command starts its own PostgreSQL server with synchronous_commit and fsync on. Each contender gets a new database
 // and its own process. Measurements of the queue alone use a no-op handler. Those of mail render a template and send it to a
 // loopback SMTP server. A far database is behind a proxy that adds 1 ms to each round trip.
+//
+// # Workloads
+//
+//   - A mail has a 5 KB template with the user's name and an unsubscribe link, and goes over 20 connections. The newsletter adds
+//     40 articles of 1 KB.
+//   - River has 2,000 workers. For a mail, its worker reads the address and preference, signs a link, and uses html/template and
+//     go-mail. It checks nothing at scheduling, has no inbox, and keeps the newsletter in memory. Tuned River has a 2 ms fetch cooldown.
+//   - Realistic jobs belong to 100 tenants with rate, quota and backlog limits that are never reached. They also have a category with
+//     quiet hours, a group, a recipient limit and 10,000 suppressions to check.
+//   - Each caller's transaction inserts an order and enqueues a 1 KB payload. notifyq then has a concurrency of 100.
+//   - The plain backlog has 200,000 small jobs. notifyq uses a concurrency of 64 and a batch size of 8,000, and River is tuned. These
+//     are the fastest known settings for each. notifyq writes an event for each job, and River does not. Both keep finished jobs.
+//
+// # What limits the results
+//
+//   - For mail, the worker's time goes to rendering, the SMTP exchange, MIME encoding and garbage collection. A notice's jobs share
+//     some of that work, unless the application has its own validators or template functions. TextFromHTML and attachments are
+//     processed again for each mail.
+//   - For one job in a transaction, PostgreSQL prepares every constraint and index predicate again for each statement, and the job
+//     writes two tables. Notify adds a read and a third table. One call for many users shares these costs.
+//   - A realistic job enters four more indexes, and its backlog is counted. Exact limits need two more rows for each job.
+//   - In ScheduleMany, a job has two rows and an idempotency key to check, whereas River's COPY writes one row.
+//   - Replace reads two rows for each finished job that its group retains. Behind a category limit, every opening checks all
+//     primaries, fallbacks and retries that are assigned to a provider.
 package main

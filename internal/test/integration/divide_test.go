@@ -15,7 +15,7 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Runs the script that docs/guides/scale.md uses to split a schema.
+// Runs the script that docs/guides/restore.md uses to split a schema.
 func TestTenantCanBeMovedOutOfASchema(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)

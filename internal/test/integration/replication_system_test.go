@@ -13,7 +13,7 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// Follows the steps in docs/guides/move-database.md.
+// Follows the steps in docs/guides/restore.md.
 func TestSystemLogicalSwitchoverLosesNothing(t *testing.T) {
 	t.Parallel()
 	from := dbtest.NewServer(t, "wal_level", "logical")

@@ -1,0 +1,59 @@
+package docs_test
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/metrics"
+	"github.com/notifyq/notifyq/notifyqtest"
+)
+
+// Snippets from docs/guides/embed.md. The others are in examples/embed.
+
+func _(worker *notifyq.Worker) {
+	collector, err := metrics.New(metrics.Config{Client: client, Pool: pool})
+	go collector.Run(ctx)
+	defer collector.AddWorker(worker.Stats)()
+	prometheus.MustRegister(collector)
+	mux.Handle("GET /metrics", promhttp.Handler())
+	check(err)
+}
+
+func _() {
+	api, err := httpapi.New(httpapi.Config{
+		Client:   client,
+		Channels: []notifyq.Channel{notifyq.ChannelEmail}, // refuses misspelled channels
+		PoolSize: int(pool.Config().MaxConns),
+		Authenticate: func(r *http.Request) (httpapi.Identity, error) {
+			account, err := signedIn(r) // your code
+			if err != nil {
+				return httpapi.Identity{}, httpapi.ErrUnauthenticated
+			}
+			return httpapi.Identity{Actor: account.Name, Tenant: account.Tenant, Scopes: []httpapi.Scope{httpapi.ScopeSchedule}}, nil
+		},
+	})
+	mux.Handle("/api/", http.StripPrefix("/api", api))
+	go client.Register(ctx) // lets the health report compare this process's settings
+	check(err)
+}
+
+func _(t *testing.T, remindTomorrow func(*notifyq.Client, string)) {
+	schema, provider := notifyqtest.NewSchema(t, pool), &notifyqtest.Provider{}
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema})
+	require.NoError(t, err)
+	remindTomorrow(client, "ann@example.com") // your code
+
+	require.NoError(t, notifyqtest.Advance(ctx, pool, schema, 25*time.Hour))
+	require.NoError(t, notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
+		Schema:    schema,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
+	}))
+	require.Len(t, provider.To("ann@example.com"), 1)
+}
