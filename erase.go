@@ -75,6 +75,9 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // Once nothing is in flight, a Recipient is also removed from the contacts in package users. Its users remain, and a warning
 // names them; see [Client.WithWarnings].
 //
+// An erasure by User deletes an address's unmatched reports, and reduces its suppressions to hashes, only if the address has no
+// other jobs.
+//
 // Other people's jobs are not changed. Erased.Warning names those whose payloads have the address.
 //
 // Statuses and events are kept. Idempotency keys stay in the database, so that a repeated request sends nothing, but the

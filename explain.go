@@ -125,6 +125,10 @@ const (
 // The codes describe the job. The texts and advice also take its fallback, primary or digest into account. For example, a
 // failed job whose fallback was sent has [CauseFailed], but no advice to send it again.
 //
+// A job under a [Hold] has the code "circuit_open" or "throttled". It has "provider_left_alone" instead if the circuit covers the
+// provider, or if nothing else on the channel succeeds. The holds of providers that the tenant's latest jobs did not use are
+// omitted.
+//
 // For a client returned by [Client.ForTenant], the result omits details of other tenants, operators and workers.
 func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error) {
 	if c.broken != nil {
@@ -220,6 +224,19 @@ func (c *Client) checkWhole(why string) error {
 //
 // Call it on the client that has the reader's access. Unless c is tenant-scoped, warnings can name any tenant, even those
 // of actions on c.ForTenant. Actions in a caller's transaction are not checked, except those of a [Group].
+//
+// These actions also get a warning:
+//
+//   - One that names a channel which no registered worker serves.
+//   - A cancellation by filter or a background redrive that leaves similar jobs on a subchannel.
+//   - A cancellation whose group, user or category matches nothing, but exists in another tenant or case. Job lists get the
+//     warning about groups and users too, but it is never logged.
+//   - A cancellation whose Until is over 15 minutes ago and matches jobs that are scheduled for the future, unless it has
+//     Since, ScheduledUntil or a group.
+//   - A bulk redrive of jobs that may have been delivered, because an attempt had an unknown outcome.
+//   - An erasure that leaves stored users. The warning names up to 20 whom the caller may list, and the log names none.
+//
+// Dry runs of redrives and erasures get these warnings too.
 func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
 	list := &warningList{tenant: c.tenant}
 	return context.WithValue(ctx, warningsKey{}, list), func() string {

@@ -54,6 +54,10 @@ type Health struct {
 type Reminder struct {
 	// Code is "key_expiring" for an API key that expires soon, or "no_retention" for a large history that no worker deletes.
 	// Later releases may add codes.
+	//
+	// Up to 20 keys are listed, from 14 days before they expire. A short-lived key is listed only in the last third of its
+	// lifetime, or on its last day. A tenant sees its own keys, without their names. "no_retention" uses PostgreSQL's
+	// estimate of a table's rows, and does not appear on Citus.
 	Code     string
 	Text, Do string // as in Problem
 }
@@ -83,7 +87,35 @@ type Problem struct {
 	JobID    uuid.UUID // a job that shows the problem
 }
 
-// ProblemCode identifies the kind of a [Problem]. Later releases may add codes.
+// ProblemCode identifies the kind of a [Problem]. Later releases may add codes. The runbook, docs/reference/alerts.md, says what
+// to do about each. These are the details of the checks:
+//
+//   - Of channel_paused, no_worker, circuit_open and channel_lagging, a channel has only the first that applies.
+//   - no_worker is only a warning if no job is due yet, but the channel differs from a served one only in case.
+//   - channel_lagging counts held jobs only in their tenant's report. Jobs that are deferred by a paused group, a recipient's
+//     rate limit or quiet hours are not due, so they raise no problem. Neither does a fallback until its primary has failed,
+//     unless more than 1,000 such fallbacks of one priority are overdue.
+//   - jobs_held needs an open circuit that is wider than one recipient, or a hold that has delayed a job for a minute.
+//   - channel_failing examines the latest 1,000 jobs, and needs three that have failed or are retrying. One is enough if it has
+//     an account error, none was sent and the channel has no other problem. It is critical from ten failed jobs that no fallback
+//     has replaced. It ignores the failures that jobs_failed never counts.
+//   - The texts of circuit_open, jobs_held, failed_over and channel_failing quote the last error of an example job, with its
+//     numbers and addresses masked.
+//   - tenant_paused and tenant_limited list the 20 longest waits.
+//   - budget_exhausted is critical if jobs are due and the reserve is used too, or if one source has 5,000 due jobs or half a
+//     budget outside the reserve. A tenant sees it only while its own jobs wait, and without figures.
+//   - events_lagging also appears if a finished request has waited a minute for its event.
+//
+// jobs_failed counts each request once, when none of its jobs can still be sent. It examines the latest 10,000 failures and lists
+// the 20 largest groups. It recommends no redrive for jobs that expired, failed over an hour ago or may already have been
+// delivered. It never counts these failed jobs:
+//
+//   - a job that was cancelled, replaced or erased afterwards
+//   - a job that a list of allowed recipients refused
+//   - a fallback that expired without starting
+//
+// If a job's fallback has started, only the fallback can count. If the fallback ends without starting, the hour counts from
+// then. A fallback whose primary was sent counts only if the primary was reported undelivered.
 type ProblemCode string
 
 // The problems that [Client.Health] reports.
@@ -175,7 +207,13 @@ const (
 // Health returns that report together with an error.
 //
 // For a client returned by [Client.ForTenant], the report covers the tenant's jobs and webhook endpoints. It omits the
-// outbox and all details of other tenants, operators and workers.
+// outbox, endpoints that were disabled manually, and all details of other tenants, operators and workers. The operator's
+// report lists tenants' endpoints only for [ProblemSecretUnreadable].
+//
+// On a channel with several providers, a tenant sees a provider's outage only if one of its last five called jobs used that
+// provider. If none of its latest 10,000 jobs was called on the channel, it sees every outage there, without the provider's
+// name. If Route.ForTenant names a provider of the Failover list, that tenant sees the outage as a hold of its own, because its
+// jobs cannot fail over.
 func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	if err := cmp.Or(c.broken, p.check()); err != nil {
 		return Health{Level: HealthUnknown}, err
@@ -266,7 +304,16 @@ func fingerprints(settings []Setting) (all []registration.Setting) {
 //
 // It registers OnAmbiguous, MaxAttempts, ReportEvents, RestoreEvents, TenantWebhooks and the given settings, and renews them every 10 s. It
 // keeps retrying while the database is unavailable. It returns an error only for invalid settings or a client returned by
-// [Client.ForTenant].
+// [Client.ForTenant]. A client that does not call it compares only its encryption keys, in its own report.
+//
+// [ProblemSettingsDiffer] names up to 20 settings. It clears when they agree, or when the process that differs starts to shut
+// down. A killed API or standalone relay is still compared for 30 s. The workers of a channel must also agree on whether they
+// have WorkerConfig.Prepare and WorkerConfig.Resolve.
+//
+// The database holds a 32-bit hash of each value. Passwords, tokens and providers' URLs are never registered, because a hash lets
+// its reader test guesses. For encryption keys and webhook secrets, it holds only 16 bits of a PBKDF2 hash with 100,000
+// iterations. That makes guessing slow, and one wrong guess in 65,536 also matches. With the same chance, Health misses two
+// secrets that differ. Generate both randomly, because a short list of guesses can still be tested.
 func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	if err := cmp.Or(c.checkWhole("processes serve all tenants"), checkSettings(settings)); err != nil {
 		return err
@@ -297,7 +344,8 @@ type KnownWorker struct {
 	Alive bool
 	// Unresponsive reports that an offline worker is still connected but sends no heartbeats, as when it is frozen.
 	Unresponsive bool
-	// SeenAt is the latest time at which the worker is known to have been running.
+	// SeenAt is the latest time at which the worker is known to have been running. For an idle worker, it can be much earlier
+	// than the time at which the worker went offline.
 	SeenAt time.Time
 	// GoneAt is when the worker went offline, to within about 30 seconds. It is zero if the worker is alive, or if no
 	// other worker observed the time.

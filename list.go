@@ -79,6 +79,10 @@ const listScan = 100 * time.Millisecond
 
 // List returns one page of jobs, newest first. A job that matches the filters throughout the pagination appears exactly
 // once.
+//
+// In ListParams.Search, only stored recipients with a plus sign count as phone numbers outside the SMS channel. Aliases and the
+// two forms of an internationalized domain match only through ClientConfig.RecipientKey. A search also finds jobs whose key was
+// computed by another client's function.
 func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	filter, err := c.filter(&p)
 	if err != nil {

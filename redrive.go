@@ -259,6 +259,10 @@ const countingFor = 2 * time.Second
 
 // StartRedrive counts the jobs that match p and starts a background redrive, which workers carry out. Use
 // [Client.GetRedrive] to follow its progress.
+//
+// A redrive with PerSecond waits while its requeued jobs are not being claimed. It keeps its rate after a pause, quiet hours, an
+// open circuit or a worker outage, whereas the jobs of [Client.RedriveMany] are then due together. Jobs that are less than two
+// seconds late, or about to expire, are not delayed again.
 func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redrive, error) {
 	r, err := c.newRedrive(ctx, &p)
 	if err != nil {

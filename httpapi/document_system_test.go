@@ -153,7 +153,7 @@ func TestSystemCurlCommandsOfTheGuidesSucceed(t *testing.T) {
 	s := serve(t, manyKeys(t))
 	command := regexp.MustCompile(`(?m)^curl "\$NOTIFYQ_URL(?:\\\n|'[^']*'|[^'\n])*`)
 	for guide := range strings.FieldsSeq(`schedule email campaigns limits digests login-codes
-		find-notifications personal-data suppressions suppression-csv usage`) {
+		investigate personal-data suppressions suppression-csv usage`) {
 		text, err := os.ReadFile("../docs/guides/" + guide + ".md")
 		require.NoError(t, err)
 		commands := command.FindAllString(string(text), -1)

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"flag"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -13,8 +14,25 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/manual"
 	"github.com/notifyq/notifyq/message"
 )
+
+var update = flag.Bool("update", false, "regenerate the error codes in docs/reference/http-api.md")
+
+func TestReferenceMatchesErrorCodes(t *testing.T) {
+	t.Parallel()
+	var table strings.Builder
+	table.WriteString("| Status | Code | Meaning |\n|---|---|---|\n")
+	for _, c := range problemCodes {
+		fmt.Fprintf(&table, "| %d | `%s` | %s |\n", c.status, c.code, c.meaning)
+	}
+	manual.Tables{
+		Page:    "../docs/reference/http-api.md",
+		Command: "go test ./httpapi -run TestReference -update",
+		Text:    table.String(),
+	}.Check(t, *update)
+}
 
 // Bodies are documented and decoded by different types, which must have exactly the same members.
 func TestDecodersMatchDocumentedFields(t *testing.T) {

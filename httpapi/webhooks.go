@@ -69,7 +69,7 @@ func webhookEndpoints() (all []endpoint) {
 		},
 		success: success{status: http.StatusOK, doc: "A page of deliveries", body: api.WebhookDeliveries{}},
 	}, {
-		id: "replay-webhook-deliveries", method: http.MethodPost, path: "/{name}/replay", summary: "Replay deliveries", serve: replayDeliveries,
+		id: "replay-webhook-deliveries", method: http.MethodPost, path: "/{name}/replay", summary: "Resend deliveries", serve: replayDeliveries,
 		description: "Sends up to 1,000 logged events again, with the same IDs and bodies. Requires eventId, state or since.",
 		body:        &bodyType{model: replayWebhookBody{}, example: `{"state": "parked"}`, maxBytes: maxBodyBytes},
 		success:     success{status: http.StatusOK, doc: "The result of the operation", body: api.ReplayedWebhook{}},

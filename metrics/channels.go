@@ -27,13 +27,14 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 		limited: desc("channel_rate_limited_jobs",
 			"Jobs deferred by a recipient rate limit, among the channel's next 300 due jobs of each priority.", "channel"),
 		workers: desc("channel_workers", "Running workers that serve the channel.", "channel"),
-		holds:   desc("channel_holds", "Open circuits and lowered rates, counted up to 1,000 in total.", "channel", "scope", "cause"),
+		holds:   desc("channel_holds", "Open circuits and lowered rates, counted up to 1,000 in total. Absent if there are none.", "channel", "scope", "cause"),
 
-		bounceRatio:    desc("channel_bounce_ratio", "Hard bounces per sent message over the last day.", "channel"),
-		complaintRatio: desc("channel_complaint_ratio", "Spam complaints per sent message over the last day.", "channel"),
-		reports:        desc("channel_reports", "Hard bounces and spam complaints over the last day.", "channel", "kind"),
+		bounceRatio:    desc("channel_bounce_ratio", "Hard bounces per sent message over the last 24 to 25 hours. Absent without reports.", "channel"),
+		complaintRatio: desc("channel_complaint_ratio", "Spam complaints per sent message over the last 24 to 25 hours. Absent without reports.", "channel"),
+		reports:        desc("channel_reports", "Reports over the last 24 to 25 hours, by kind: bounced or complained.", "channel", "kind"),
 
-		budget: desc("channel_budget_used_ratio", "Used share of the daily budget outside its reserve. From 1, jobs below HIGH priority wait.", "channel"),
+		budget: desc("channel_budget_used_ratio",
+			"Used share of the daily budget outside its reserve. From 1, jobs below HIGH priority wait. Absent without a budget.", "channel"),
 	}
 }
 

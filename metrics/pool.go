@@ -15,7 +15,7 @@ type poolCollector struct {
 func newPoolCollector(pool *pgxpool.Pool) *poolCollector {
 	return &poolCollector{
 		pool:        pool,
-		connections: desc("db_pool_connections", "Connections in the pool, by state.", "state"),
+		connections: desc("db_pool_connections", "Connections in the pool, by state: acquired, idle or connecting.", "state"),
 		most:        desc("db_pool_max_connections", "Maximum size of the connection pool."),
 		acquired:    desc("db_pool_acquires_total", "Connections acquired from the pool."),
 		waited:      desc("db_pool_waits_total", "Acquires that had to wait because no connection was idle."),

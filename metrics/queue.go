@@ -31,7 +31,7 @@ func counter(d *prometheus.Desc, v float64, labels ...string) prometheus.Metric 
 
 func buildInfo(binary, version string) prometheus.Collector {
 	g := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "notifyq_build_info", Help: "Always 1. The labels identify the binary and its notifyq and Go versions.",
+		Name: "notifyq_build_info", Help: "Always 1. The labels identify the binary, which defaults to embedded in your own service, and its notifyq and Go versions.",
 		ConstLabels: prometheus.Labels{"binary": binary, "version": version, "goversion": runtime.Version()},
 	})
 	g.Set(1)
@@ -51,16 +51,17 @@ func newQueueCollector(s *sampler.Sampler) *queueCollector {
 	return &queueCollector{
 		sampler: s,
 		jobs:    desc("jobs", "Jobs in the database, by status.", "status"),
-		lag:     desc("queue_lag_seconds", "How long the oldest due job has waited to be claimed."),
+		lag: desc("queue_lag_seconds",
+			"How long the oldest due job has waited to be claimed, excluding paused channels and jobs that wait for tenant limits or budgets."),
 		estimated: desc("stats_estimated",
-			"1 if any count in the last sample is an estimate or a lower bound, which happens with large tables."),
+			"1 if any count in the last sample is an estimate or a lower bound, which happens above a million rows."),
 		deadRows: desc("queue_dead_rows", "PostgreSQL's estimate of the dead rows in the queue table that await vacuum."),
 		snapshotAge: desc("db_oldest_snapshot_transactions",
 			"Age, in transactions, of the oldest snapshot that can prevent vacuum from removing dead rows."),
 		events: desc("outbox_events",
 			"Outbox events by state. Parked events are no longer retried; held counts events that are parked because their endpoint is disabled.", "state"),
 		oldestPending:     desc("outbox_oldest_pending_seconds", "Age of the oldest pending event."),
-		oldestDue:         desc("outbox_oldest_due_seconds", "How long the oldest due event has waited to be claimed."),
+		oldestDue:         desc("outbox_oldest_due_seconds", "How long the oldest due event, or delivery to a tenant's endpoint, has waited to be claimed."),
 		failing:           desc("outbox_failing_events", "Pending events that have failed at least the given number of times.", "at_least"),
 		disabledEndpoints: desc("outbox_disabled_endpoints", "Disabled webhook endpoints."),
 		age:               desc("sample_age_seconds", "Age of the database sample behind the job, queue, channel and outbox metrics."),

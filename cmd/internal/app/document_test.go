@@ -3,6 +3,8 @@ package app
 import (
 	"context"
 	"encoding/json"
+	"flag"
+	"fmt"
 	"io"
 	"log/slog"
 	"maps"
@@ -16,7 +18,10 @@ import (
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/manual"
 )
+
+var update = flag.Bool("update", false, "regenerate the routes in docs/reference/http-api.md")
 
 // openNode runs an in-process API with every feature enabled.
 func openNode(t *testing.T, environ ...string) (base string) {
@@ -57,8 +62,11 @@ func exchange(t *testing.T, method, url, body string, header ...string) (int, ht
 	return resp.StatusCode, resp.Header, string(text)
 }
 
-// paths holds the statuses in the OpenAPI document, by path and method.
-type paths map[string]map[string]struct{ Responses map[string]any }
+// paths holds the operations in the OpenAPI document, by path and method.
+type paths map[string]map[string]struct {
+	Summary, Description string
+	Responses            map[string]any
+}
 
 func documented(t *testing.T, base string) paths {
 	t.Helper()
@@ -121,6 +129,26 @@ func TestOpenAPIDocumentCoversTheWholeProcess(t *testing.T) {
 			require.Contains(t, text, `route="`+path+`"`)
 		}
 	}
+}
+
+func TestReferenceMatchesRoutes(t *testing.T) {
+	t.Parallel()
+	// With ENCRYPTION_KEYS, the routes of webhook endpoints are open to tenants.
+	environ := append(fast(dbtest.New(t)), "USERS=true", "ENCRYPTION_KEYS=MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=")
+	document := documented(t, openNode(t, environ...))
+	var table strings.Builder
+	table.WriteString("| Request | Action | Details |\n|---|---|---|\n")
+	for _, path := range slices.Sorted(maps.Keys(document)) {
+		for _, method := range slices.Sorted(maps.Keys(document[path])) {
+			op := document[path][method]
+			fmt.Fprintf(&table, "| `%s %s` | %s | %s |\n", strings.ToUpper(method), path, op.Summary, op.Description)
+		}
+	}
+	manual.Tables{
+		Page:    "../../../docs/reference/http-api.md",
+		Command: "go test ./cmd/internal/app -run TestReference -update",
+		Text:    table.String(),
+	}.Check(t, *update)
 }
 
 func TestResponsesMatchOpenAPIWhenDatabaseIsDown(t *testing.T) {

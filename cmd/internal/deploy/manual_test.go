@@ -57,7 +57,7 @@ func TestDocumentedSQLRuns(t *testing.T) {
 func TestCurlExampleKeepsTheKeyOutOfArguments(t *testing.T) {
 	t.Parallel()
 	var function string
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(read(t, "docs/guides/redrive.md"), -1) {
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(read(t, "docs/reference/http-api.md"), -1) {
 		if strings.Contains(block[1], "api() {") {
 			function = block[1]
 		}
@@ -165,14 +165,14 @@ func warningEvents(call *ast.CallExpr) (found []string) {
 
 func TestEveryWarningAndErrorEventIsDocumented(t *testing.T) {
 	t.Parallel()
-	page := read(t, "docs/reference/log-events.md")
+	_, page, _ := strings.Cut(read(t, "docs/reference/monitoring.md"), "\n## Log events\n")
 	all, warnings := logged(t)
 	for _, event := range warnings {
 		require.True(t, strings.Contains(page, "`"+event+"`"), "%s is not documented", event)
 	}
-	for _, row := range regexp.MustCompile("(?m)^\\| (`[^|]+) \\|").FindAllStringSubmatch(page, -1) {
-		for event := range strings.FieldsSeq(row[1]) {
-			require.True(t, slices.Contains(all, strings.Trim(event, "`")), "nothing logs %s", event)
+	for _, span := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(page, -1) {
+		if eventPattern.MatchString(span[1]) {
+			require.True(t, slices.Contains(all, span[1]), "nothing logs %s", span[1])
 		}
 	}
 }

@@ -2,6 +2,9 @@ package deploy_test
 
 import (
 	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -9,6 +12,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/test/manual"
 )
 
 type ruleFile struct{ Groups []ruleGroup }
@@ -61,18 +67,49 @@ func TestAlertsUseExportedMetricsAndAreDocumented(t *testing.T) {
 	}
 }
 
-func TestEveryMetricIsDocumented(t *testing.T) {
+var update = flag.Bool("update", false, "regenerate the metrics in docs/reference/monitoring.md")
+
+func TestReferenceMatchesMetrics(t *testing.T) {
 	t.Parallel()
-	var exported []string
+	text := exposition(t)
+	exported := parsed(text)
+	var table strings.Builder
+	table.WriteString("| Metric | Type | Labels | Description |\n|---|---|---|---|\n")
+	for _, family := range regexp.MustCompile(`(?m)^# HELP (notifyq_\w+) (.+)\n# TYPE \w+ (\w+)$`).FindAllStringSubmatch(text, -1) {
+		name, help, kind := family[1], family[2], family[3]
+		series := name
+		if kind == "histogram" {
+			series += "_count"
+		}
+		var labels []string
+		for _, label := range slices.Sorted(maps.Keys(exported[series])) {
+			labels = append(labels, "`"+label+"`")
+		}
+		fmt.Fprintf(&table, "| `%s` | %s | %s | %s |\n", name, kind, strings.Join(labels, ", "), help)
+	}
 	histogramSuffix := regexp.MustCompile(`_(bucket|sum|count)$`)
-	for name := range scraped(t) {
+	for name := range exported {
 		if strings.HasPrefix(name, "notifyq_") {
-			exported = append(exported, histogramSuffix.ReplaceAllString(name, ""))
+			require.Contains(t, table.String(), "`"+histogramSuffix.ReplaceAllString(name, "")+"`")
 		}
 	}
-	slices.Sort(exported)
-	documented := regexp.MustCompile(`notifyq_[a-z_]+`).FindAllString(read(t, "docs/reference/metrics.md"), -1)
-	require.ElementsMatch(t, slices.Compact(exported), documented)
+	manual.Tables{
+		Page:    pathOf("docs/reference/monitoring.md"),
+		Command: "go test ./cmd/internal/deploy -run TestReference -update",
+		Text:    table.String(),
+	}.Check(t, *update)
+}
+
+func TestRunbookNamesEveryProblem(t *testing.T) {
+	t.Parallel()
+	page := read(t, "docs/reference/alerts.md")
+	codes := regexp.MustCompile(`ProblemCode = "(\w+)"`).FindAllStringSubmatch(read(t, "health.go"), -1)
+	require.Greater(t, len(codes), 30)
+	for _, code := range codes {
+		if code[1] != string(notifyq.ProblemWorkersOutdated) { // only earlier releases report it
+			require.True(t, strings.Contains(page, "`"+code[1]+"`"), "%s is not documented", code[1])
+		}
+	}
 }
 
 // The on-call operator needs a first command to run.

@@ -32,9 +32,14 @@ var (
 	labelPattern  = regexp.MustCompile(`([a-z_]+)="([^"]*)"`)
 )
 
-// scraped runs a service that embeds a worker, a relay and the HTTP API through the public packages, and returns its
-// metrics. The binaries use the same collector, so checking the alerts and the dashboard against it covers both.
 func scraped(t *testing.T) registry {
+	t.Helper()
+	return parsed(exposition(t))
+}
+
+// exposition runs a service that embeds a worker, a relay and the HTTP API through the public packages, and returns its
+// metrics. The binaries use the same collector, so checking the alerts and the dashboard against it covers both.
+func exposition(t *testing.T) (text string) {
 	t.Helper()
 	db, logger := dbtest.New(t), slog.New(slog.DiscardHandler)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema, Logger: logger})
@@ -84,12 +89,13 @@ func scraped(t *testing.T) registry {
 	require.Eventually(t, func() bool {
 		stats, w := worker.Stats(), httptest.NewRecorder()
 		mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-		found = parsed(w.Body.String())
+		text = w.Body.String()
+		found = parsed(text)
 		return stats.Sent == 1 && !stats.PolledAt.IsZero() && !stats.Relay.PolledAt.IsZero() &&
 			found["notifyq_channel_workers"] != nil && found["notifyq_jobs"] != nil
 	}, time.Minute, 20*time.Millisecond)
 	require.Equal(t, []string{"/notifications"}, found["notifyq_http_requests_total"]["route"], "alerts match routes without the prefix")
-	return found
+	return text
 }
 
 func serviceMux(t *testing.T, client *notifyq.Client, collector *metrics.Collector) *http.ServeMux {
