@@ -44,7 +44,7 @@ func (s screen) welcome(set settings.Settings, base string) {
 `+metrics+`  curl -sS BASE/readyz
 `, "BASE", base))
 	if set.NamedBy(settings.ProviderMock) != "" {
-		s.say("\nInbox of the mock provider: %s/inbox", base)
+		s.say("\nPreview of the mock provider's messages: %s/inbox", base)
 		s.say("Send to bounce@example.com or complaint@example.com to simulate a delivery report.")
 	}
 	if set.TemplatesDir != "" {

@@ -1,4 +1,4 @@
-// Package inbox keeps the messages that the mock provider accepts in -dev mode and shows them in a web page.
+// Package inbox keeps the messages that the mock provider accepts in -dev mode and shows them in the preview, the page at /inbox.
 package inbox
 
 import (
@@ -61,7 +61,7 @@ func (e *entry) Summary() summary { return e.summary() }
 // Refused reports whether no real provider would accept the message.
 func (s summary) Refused() bool { return len(s.Refusals) > 0 && s.Refusals[0].All }
 
-// Add stores a message, unless the inbox already has its key.
+// Add stores a message, unless the preview already has its key.
 func (in *Inbox) Add(d notifyq.Delivery) {
 	d.Payload = bytes.Clone(d.Payload)
 	added := &entry{Delivery: d, Received: time.Now(), summary: sync.OnceValue(func() summary {

@@ -29,7 +29,7 @@ func get(in *Inbox, query string) *httptest.ResponseRecorder {
 func TestPageShowsEveryChannelAsText(t *testing.T) {
 	t.Parallel()
 	in := newInbox()
-	require.Contains(t, get(in, "").Body.String(), "The inbox is empty")
+	require.Contains(t, get(in, "").Body.String(), "The preview has no messages yet")
 	for query, want := range map[string]string{
 		add(in, notifyq.ChannelEmail, `{"subject":"<i>","html":"<i>Hi"}`):           `<iframe class="mail-preview" sandbox `,
 		add(in, notifyq.ChannelEmail, `{"template":{"id":"welcome"}}`):              "cannot be previewed",

@@ -26,7 +26,7 @@ const policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; co
 
 type page struct {
 	Entries  []*entry
-	Selected *entry // nil if the inbox is empty or the message is missing
+	Selected *entry // nil if the preview is empty or the message is missing
 	Missing  bool
 	Content  content
 	Payload  string
@@ -38,7 +38,7 @@ type page struct {
 	Preview      *preview // nil on the page of messages
 }
 
-// ServeHTTP serves the inbox without authenticating the caller. The query parameter id selects a message, attachment
+// ServeHTTP serves the preview without authenticating the caller. The query parameter id selects a message, attachment
 // downloads one of its files, and list returns only the list, which the page polls. The parameter template previews a
 // template instead, and bell shows <notifyq-inbox>.
 func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -78,7 +78,7 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (p page) render(w http.ResponseWriter, name string) {
 	var body bytes.Buffer
 	if err := pageTemplate.ExecuteTemplate(&body, name, p); err != nil {
-		http.Error(w, "cannot render the inbox: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "cannot render the preview: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

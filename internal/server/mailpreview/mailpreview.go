@@ -1,4 +1,4 @@
-// Package mailpreview shows an email payload in a web page, for the console and the -dev inbox.
+// Package mailpreview shows an email payload in a web page, for the console and the -dev preview.
 //
 // The HTML body is untrusted. It is filtered and then placed in a sandboxed frame whose content security policy blocks
 // all network access, so viewing an email cannot run a script or trigger a tracking pixel.
