@@ -117,6 +117,8 @@ func init() {
 			Directory: c.directory, Templates: c.templates, KnownChannels: c.channelsInUse, WarnOfCopies: c.warnOfCopies, Warn: c.reportWarnings,
 			Wake:      func(ctx context.Context) { c.wakers.wake(ctx); c.relays.wake(ctx) },
 			Canonical: func(channel, recipient string) string { return c.suppressionAddress(Channel(channel), recipient) },
+
+			Waits: c.waits, RecentReports: c.recentReports, Cancellations: c.cancellations, GroupCancellations: c.groupCancellations,
 		}
 	}
 	probe.Database = func(ctx context.Context, client probe.Client) error {

@@ -151,6 +151,11 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	return Explanation{Job: c.job(row), Causes: causes}, nil
 }
 
+func (c *Client) waits(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]diagnose.Wait, error) {
+	waits, err := c.diagnose().Waits(ctx, jobs)
+	return waits, databaseError("waits", err)
+}
+
 func (c *Client) diagnose() diagnose.Reader {
 	return diagnose.Reader{Store: c.store, Pool: c.pool, Tenant: c.tenant, Logger: c.log}
 }

@@ -12,31 +12,24 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/diagnose"
 )
 
-// perPage is how many notifications a page lists.
+// perPage is how many jobs a page lists.
 const perPage = 25
 
 // jobRow is a job in a list.
 type jobRow struct {
 	notifyq.Job
-	Why part[[]notifyq.Cause] // set only for unfinished jobs in search results
+	Wait diagnose.Wait // set only for an unfinished job
 }
 
-// Note explains a job whose status or due time would be misleading. It is "" for other jobs.
+// Note returns the masked reason of a cancelled job, or "".
 func (j jobRow) Note() string {
-	switch {
-	case j.Status == notifyq.StatusCancelled:
-		return cancellation(&j.Job)
-	case j.Status != notifyq.StatusPending:
-		return ""
-	case heldByGroup(&j.Job):
-		return "Group paused"
-	case waitsForPrimary(&j.Job):
-		return "Fallback, not started"
-	default:
+	if j.Status != notifyq.StatusCancelled {
 		return ""
 	}
+	return cancellation(&j.Job)
 }
 
 func inDigest(digestID uuid.UUID) bool { return digestID != uuid.Nil }
@@ -98,14 +91,6 @@ func isBadDelivery(state notifyq.DeliveryState) bool {
 
 type jobRows []jobRow
 
-func rowsOf(jobs []notifyq.Job) jobRows {
-	rows := make(jobRows, len(jobs))
-	for i := range jobs {
-		rows[i].Job = jobs[i]
-	}
-	return rows
-}
-
 // HasTenants reports whether the list needs a tenant column.
 func (rows jobRows) HasTenants() bool {
 	return slices.ContainsFunc(rows, func(j jobRow) bool { return j.Tenant != "" })
@@ -158,7 +143,7 @@ type activityPage struct {
 // empty pages.
 func isLaterPage(values url.Values) bool { return values.Get("cursor") != "" && !values.Has("first") }
 
-// activity serves the list of notifications, newest first.
+// activity serves the list of jobs, newest first.
 func (s *site) activity(req *request) error {
 	f, err := req.filter()
 	if err != nil {
@@ -175,7 +160,7 @@ func (s *site) activity(req *request) error {
 		}
 	}
 	page := activityPage{
-		filter: f, Jobs: rowsOf(found.Value.Jobs), Next: found.Value.Next, Paged: isLaterPage(req.r.URL.Query()), At: found.At,
+		filter: f, Jobs: req.rowsOf(found.Value.Jobs), Next: found.Value.Next, Paged: isLaterPage(req.r.URL.Query()), At: found.At,
 		ScannedTo: found.Value.ScannedTo,
 	}
 	req.render(f.status(), "activity", "Activity", page)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -184,4 +185,85 @@ func TestEraseButtonScrubsPauseReasonsWithoutTenants(t *testing.T) {
 	require.Contains(t, page, "billing")
 	b.post("jobs/"+job.ID.String()+"/erase", url.Values{"confirmed": {"yes"}})
 	require.NotContains(t, b.get("channels"), "billing")
+}
+
+func TestActivityFoldsItsTimeFiltersUnlessOneIsSet(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	require.Regexp(t, `(?s)<details>.*name="since".*name="until".*name="scheduledUntil".*</details>`, b.get("activity"))
+	for _, query := range []string{"since=2030-01-01T00:00", "until=2030-01-01T00:00", "scheduledUntil=never"} {
+		_, page := b.send(http.MethodGet, "activity?"+query, nil)
+		require.Contains(t, page, "<details open>", query)
+	}
+}
+
+func TestListsSayWhyAJobWaits(t *testing.T) {
+	t.Parallel()
+	op := notifyq.Operation{Actor: "ops", Reason: "private"}
+	limit := func(l notifyq.TenantLimits) func(*browser) error {
+		return func(b *browser) error { return b.client.Limits().Set(b.t.Context(), "acme", l, op) }
+	}
+	// sendFirst uses up a limit of one job.
+	sendFirst := func(set func(*browser) error) func(*browser) error {
+		return func(b *browser) error {
+			err := set(b)
+			b.schedule(notifyq.Notification{IdempotencyKey: "first", Tenant: "acme", Category: "news"})
+			b.deliver(nil)
+			return err
+		}
+	}
+	policy := func(p notifyq.Policy) func(*browser) error {
+		return func(b *browser) error { return b.client.Policies().Set(b.t.Context(), "news", p, op) }
+	}
+	now := time.Now().UTC()
+	quiet := []notifyq.QuietHours{{From: now.Add(-time.Hour).Format("15:04"), Until: now.Add(3 * time.Hour).Format("15:04")}}
+	for want, c := range map[string]struct {
+		cause    func(*browser) error
+		deferred bool // by a worker
+	}{
+		"Channel paused":             {cause: func(b *browser) error { return b.client.PauseChannel(b.t.Context(), "EMAIL", op) }},
+		"Group paused":               {cause: func(b *browser) error { return b.client.ForTenant("acme").Group("sale").Pause(b.t.Context(), op) }},
+		"Tenant paused":              {cause: limit(notifyq.TenantLimits{Paused: true})},
+		"No worker for this channel": {cause: func(b *browser) error { b.exec(`delete from @workers`); return nil }},
+		"Tenant quota used":          {cause: sendFirst(limit(notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{"EMAIL": {Monthly: 1}}}))},
+		"Category limit reached":     {sendFirst(policy(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: time.Hour}}})), true},
+		"Quiet hours":                {policy(notifyq.Policy{QuietHours: quiet, TimeZone: "UTC"}), true},
+	} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			b := open(t, acmeViewer(false))
+			b.worker("mail-1", "0")
+			require.NoError(t, c.cause(b))
+			job := b.schedule(notifyq.Notification{IdempotencyKey: "waits-1", Tenant: "acme", Group: "sale", Category: "news"})
+			b.schedule(notifyq.Notification{IdempotencyKey: "waits-2", Tenant: "acme", Group: "sale", Category: "news"})
+			if c.deferred {
+				b.deliver(nil)
+			}
+			const overdue = `Due(</dt><dd>| )<time[^>]*>(just now|[^<]* ago)`
+			_, found := b.post("find", url.Values{"q": {"waits-"}})
+			for _, page := range []string{b.get("activity"), found} {
+				require.Equal(t, 2, strings.Count(page, want), page)
+				require.NotRegexp(t, overdue+"|private", page)
+			}
+			require.NotRegexp(t, overdue, b.get("jobs/"+job.ID.String()))
+		})
+	}
+}
+
+func TestActivityNeedsNoMoreQueriesForMoreWaitingJobs(t *testing.T) {
+	t.Parallel()
+	b := open(t, console.Options{})
+	require.NoError(t, b.client.PauseChannel(t.Context(), "EMAIL", notifyq.Operation{}))
+	require.NoError(t, b.client.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{RatePerSecond: 5}, notifyq.Operation{}))
+	scheduled := 0
+	queriesFor := func(jobs int) int64 {
+		for ; scheduled < jobs; scheduled++ {
+			b.schedule(notifyq.Notification{IdempotencyKey: strconv.Itoa(scheduled), Tenant: "acme", Group: strconv.Itoa(scheduled)})
+		}
+		b.get("activity") // the first request also loads the key of the recipients' tags
+		before := b.db.Pool.Stat().AcquireCount()
+		require.Equal(t, jobs, strings.Count(b.get("activity"), "Channel paused"))
+		return b.db.Pool.Stat().AcquireCount() - before
+	}
+	require.Equal(t, queriesFor(1), queriesFor(20))
 }

@@ -39,7 +39,7 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"enable_endpoint": {text: "Operator endpoint enabled"},
 	"create_webhook":  {text: "Webhook created"}, "update_webhook": {text: "Webhook updated"}, "delete_webhook": {text: "Webhook deleted"},
 	"enable_webhook": {text: "Webhook enabled"}, "disable_webhook": {text: "Webhook disabled"}, "test_webhook": {text: "Webhook tested"},
-	"replay_webhook": {text: "Webhook replayed"}, "rotate_webhook_secret": {text: "Webhook secret rotated"},
+	"replay_webhook": {text: "Webhook resent"}, "rotate_webhook_secret": {text: "Webhook secret rotated"},
 }
 
 // actionLabel writes an action of a later release as words.

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -10,9 +9,6 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/person"
 )
-
-// maxExplained limits the Explain queries per page of results.
-const maxExplained = 10
 
 // found holds search results.
 type found struct {
@@ -26,7 +22,7 @@ type found struct {
 
 // searchForm serves the empty form. Searches use POST to keep personal data out of URLs.
 func (s *site) searchForm(req *request) error {
-	req.render(http.StatusOK, "find", "Find a notification", nil)
+	req.render(http.StatusOK, "find", "Find a job", nil)
 	return nil
 }
 
@@ -54,25 +50,8 @@ func (s *site) find(req *request) error {
 	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" && f.Users == nil {
 		return req.redirect("jobs/" + page.Jobs[0].ID.String())
 	}
-	f.Jobs, f.Next, f.ScannedTo = rowsOf(page.Jobs), page.Next, page.ScannedTo
-	req.explainSome(f.Jobs)
+	f.Jobs, f.Next, f.ScannedTo = req.rowsOf(page.Jobs), page.Next, page.ScannedTo
 	req.w.Header().Set("Cache-Control", "private, max-age=0") // lets the Back button work without resubmitting
-	req.render(http.StatusOK, "find", "Find a notification", f)
+	req.render(http.StatusOK, "find", "Find a job", f)
 	return nil
-}
-
-// explainSome adds causes to the first maxExplained unfinished jobs.
-func (req *request) explainSome(jobs jobRows) {
-	g, asked := newLoader(req.options.Logger), 0
-	for i := range jobs {
-		if waits := jobs[i].Status == notifyq.StatusPending || jobs[i].Status == notifyq.StatusProcessing; !waits || asked == maxExplained {
-			continue
-		}
-		asked++
-		load(req.ctx(), g, &jobs[i].Why, func(ctx context.Context) ([]notifyq.Cause, error) {
-			why, err := req.client.Explain(ctx, jobs[i].ID)
-			return why.Causes, err
-		})
-	}
-	g.wait()
 }

@@ -20,7 +20,7 @@ var templateFuncs = template.FuncMap{
 	"number": anyNumber, "count": count, "dueCount": dueCount,
 	"state": state, "stateClass": stateClass, "hasFailed": hasFailed, "states": func() []notifyq.Status { return states },
 	"recipient": maskedRecipient, "masked": maskedText, "key": mask.Key, "cause": causeOf,
-	"maskedReason": maskedReason, "actionLabel": actionLabel, "inDigest": inDigest,
+	"maskedReason": maskedReason, "actionLabel": actionLabel, "inDigest": inDigest, "statusBadge": statusBadge,
 	"activity": activityURL, "group": groupURL, "groupQuery": groupQuery, "assetVersion": func() string { return assetVersion },
 	"form": func(v view, action, button, why string) reasonForm { return reasonForm{v, action, button, why} },
 }

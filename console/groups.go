@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	grouppolicy "github.com/notifyq/notifyq/internal/policy/group"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 const (
@@ -25,9 +27,10 @@ const (
 // groupPage is the template data for a group, or for the list of groups.
 type groupPage struct {
 	notifyq.GroupProgress
-	Name, Tenant string
-	AllTenants   bool
-	Unavailable  bool // the jobs could not be counted
+	Name, Tenant  string
+	AllTenants    bool
+	Unavailable   bool // the jobs could not be counted
+	Cancellations part[store.Cancellations]
 
 	// Set only for the list.
 	Recent part[[]notifyq.Job] // the latest job of each recent group
@@ -83,8 +86,23 @@ func (s *site) group(req *request) error {
 	}
 	logMissing(s.options.Logger, err)
 	page.Unavailable = err != nil
+	page.Cancellations = req.groupCancellations(page)
 	req.render(http.StatusOK, "group", "Group "+page.Name, page)
 	return nil
+}
+
+// groupCancellations reads the group's jobs again, but only if the group is small and some reasons are unknown.
+func (req *request) groupCancellations(page *groupPage) part[store.Cancellations] {
+	if unknown := page.Cancelled > page.Digested; !unknown || page.Total > maxRefreshedJobs {
+		return part[store.Cancellations]{Unavailable: unknown}
+	}
+	key := store.GroupKey{Tenant: page.Tenant, Name: page.Name}
+	if page.AllTenants {
+		key.Tenant = store.AllTenants
+	}
+	return loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (store.Cancellations, error) {
+		return core.Of(req.client).GroupCancellations(ctx, key)
+	})
 }
 
 func (s *site) listGroups(req *request, page *groupPage) {
@@ -181,12 +199,16 @@ func (p *groupPage) Live() bool { return !p.Unavailable && p.Total <= maxRefresh
 // Finished returns the number of jobs that have ended.
 func (p *groupPage) Finished() int { return p.Total - p.Pending - p.Processing }
 
-// Jobs returns the number of jobs by status.
-func (p *groupPage) Jobs() map[notifyq.Status]int {
-	return map[notifyq.Status]int{
-		notifyq.StatusPending: p.Pending, notifyq.StatusProcessing: p.Processing, notifyq.StatusSent: p.Sent,
-		notifyq.StatusFailed: p.Failed, notifyq.StatusDeadLettered: p.DeadLettered, notifyq.StatusCancelled: p.Cancelled,
+// Figures returns the cards that count the jobs.
+func (p *groupPage) Figures() []figure {
+	all := statusFigures(map[notifyq.Status]int64{
+		notifyq.StatusPending: int64(p.Pending), notifyq.StatusProcessing: int64(p.Processing), notifyq.StatusSent: int64(p.Sent),
+		notifyq.StatusFailed: int64(p.Failed), notifyq.StatusDeadLettered: int64(p.DeadLettered), notifyq.StatusCancelled: int64(p.Cancelled),
+	})
+	if p.Cancellations.Unavailable {
+		all[len(all)-1].Text = "Cancelled or not needed"
 	}
+	return withRoutine(all, int64(p.Digested), p.Cancellations.Value.Unneeded)
 }
 
 // heldByGroup reports whether a worker has postponed the job indefinitely because its group is paused.

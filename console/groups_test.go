@@ -161,5 +161,7 @@ func TestGroupPageCountsDigestedJobs(t *testing.T) {
 	}
 	require.NoError(t, notifyqtest.Advance(t.Context(), b.db.Pool, b.db.Schema, time.Hour))
 	b.deliver(nil)
-	require.Contains(t, b.get("groups?name=news"), "<dt>In digests</dt><dd>2 jobs")
+	for _, query := range []string{"name=news", "name=news&all=true"} {
+		require.Equal(t, "Dead-lettered 0, Cancelled 0, In digests 2", figures(b.get("groups?"+query)))
+	}
 }

@@ -2,11 +2,15 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // maxChannels keeps the overview small, because it refreshes every ten seconds.
@@ -16,14 +20,16 @@ var errRange = &pageError{http.StatusBadRequest, "Invalid time range", "The rang
 
 type homePage struct {
 	*overview
-	Stats        part[notifyq.Stats]
-	Outcomes     part[[]notifyq.Outcomes]
-	Ranges       []timeRange
-	Range        timeRange
-	Charted      notifyq.Channel // empty means all channels
-	Series       *timeSeries
-	Channels     []channelRow
-	MoreChannels int
+	Stats         part[notifyq.Stats]
+	Outcomes      part[[]notifyq.Outcomes]
+	Reports       part[store.RecentReports]
+	Cancellations part[store.Cancellations]
+	Ranges        []timeRange
+	Range         timeRange
+	Charted       notifyq.Channel // empty means all channels
+	Series        *timeSeries
+	Channels      []channelRow
+	MoreChannels  int
 }
 
 // home serves the overview page.
@@ -36,18 +42,65 @@ func (s *site) home(req *request) error {
 	}
 	page := &homePage{overview: req.overview(), Ranges: timeRanges, Range: timeRanges[i], Charted: notifyq.Channel(query.Get("channel"))}
 	page.Stats.Unavailable, page.Outcomes.Unavailable = true, true
+	page.Reports.Unavailable, page.Cancellations.Unavailable = true, true
 	status := http.StatusOK
 	switch {
 	case page.down:
 		status = http.StatusServiceUnavailable
 	case req.viewer.Tenant != nil:
-		page.Stats = loadOne(req.ctx(), s.options.Logger, req.client.Stats)
+		g, parts := newLoader(s.options.Logger), core.Of(req.client)
+		load(req.ctx(), g, &page.Stats, req.client.Stats)
+		load(req.ctx(), g, &page.Reports, parts.RecentReports)
+		load(req.ctx(), g, &page.Cancellations, parts.Cancellations)
+		g.wait()
 	default:
-		page.Stats, page.Outcomes = req.cache().counts.latest(req.ctx()), req.cache().outcomes[page.Range].latest(req.ctx())
+		page.addShared(req.ctx(), req.cache())
 	}
 	page.addChannels(page.channelRows(req.viewer), time.Now())
 	req.render(status, "home", "Overview", page)
 	return nil
+}
+
+// addShared adds the data of all tenants.
+func (p *homePage) addShared(ctx context.Context, cache *shared) {
+	p.Stats, p.Outcomes = cache.counts.latest(ctx), cache.outcomes[p.Range].latest(ctx)
+	if p.Stats.Value.Jobs[notifyq.StatusCancelled] > 0 {
+		p.Cancellations = cache.cancellations.latest(ctx)
+	}
+	if !p.ChannelsKnown() {
+		return
+	}
+	p.Reports = cache.reports.latest(ctx)
+	for i := range p.Health.Channels {
+		p.Reports.Value.Bounced += p.Health.Channels[i].Reports.Bounced
+		p.Reports.Value.Complained += p.Health.Channels[i].Reports.Complained
+	}
+}
+
+// maxRates is how many channels' rates the overview shows beside a number of reports.
+const maxRates = 3
+
+// BounceRates returns the channels' highest rates of hard bounces. A tenant has none.
+func (p *homePage) BounceRates() string {
+	return p.highestRates(func(r notifyq.ReportRates) int { return r.Bounced })
+}
+
+// ComplaintRates is like BounceRates.
+func (p *homePage) ComplaintRates() string {
+	return p.highestRates(func(r notifyq.ReportRates) int { return r.Complained })
+}
+
+func (p *homePage) highestRates(reports func(notifyq.ReportRates) int) string {
+	channels := slices.DeleteFunc(slices.Clone(p.Health.Channels), func(c notifyq.ChannelState) bool { return reports(c.Reports) == 0 })
+	rate := func(r notifyq.ReportRates) float64 { return float64(reports(r)) / float64(r.Sent) }
+	slices.SortStableFunc(channels, func(a, b notifyq.ChannelState) int { return cmp.Compare(rate(b.Reports), rate(a.Reports)) })
+	channels, _ = truncate(channels, maxRates)
+	texts := make([]string, len(channels))
+	for i := range channels {
+		c := &channels[i]
+		texts[i] = share(int64(reports(c.Reports)), int64(c.Reports.Sent)) + " on " + string(c.Channel)
+	}
+	return strings.Join(texts, ", ")
 }
 
 // addChannels keeps the channels with the worst problems, and then the busiest.
@@ -75,21 +128,37 @@ func truncate[T any](all []T, n int) (first []T, more int) {
 	return all[:n], len(all) - n
 }
 
-// Note returns the line below a status's count, or "" if it is unknown.
-func (p *homePage) Note(status notifyq.Status) string {
-	switch status {
-	case notifyq.StatusPending:
-		return p.dueNote()
-	case notifyq.StatusProcessing:
-		return p.workersNote()
-	default:
-		jobs := p.Stats.Value.Jobs
-		finished := jobs[notifyq.StatusSent] + jobs[notifyq.StatusFailed] + jobs[notifyq.StatusDeadLettered] + jobs[notifyq.StatusCancelled]
-		if finished == 0 || p.Stats.Value.Estimated {
-			return ""
-		}
-		return share(jobs[status], finished) + " of finished"
+// Figures returns the cards that count the jobs.
+func (p *homePage) Figures() []figure {
+	all, c := statusFigures(p.Stats.Value.Jobs), p.Cancellations.Value
+	all[0].Note, all[1].Note = p.dueNote(), p.workersNote()
+	if last := &all[len(all)-1]; last.Count > 0 && (p.Cancellations.Unavailable || c.Capped) {
+		last.Text, last.Note = "Other", "in digests, not needed or cancelled"
+		return all
 	}
+	all = withRoutine(all, c.Digested, c.Unneeded)
+	if p.Stats.Value.Estimated {
+		return all
+	}
+	finished := all[2:len(states)] // from Sent to Cancelled
+	var total int64
+	for _, f := range finished {
+		total += f.Count
+	}
+	for i := 0; i < len(finished) && total > 0; i++ {
+		finished[i].Note = share(finished[i].Count, total) + " of finished"
+	}
+	return all
+}
+
+// CancelledSample describes the latest cancelled jobs if there are too many to read them all. Otherwise it returns "".
+func (p *homePage) CancelledSample() string {
+	c := p.Cancellations.Value
+	if !c.Capped {
+		return ""
+	}
+	return "Of the latest " + number(int(c.Total)) + " other jobs, " + share(c.Digested, c.Total) + " are in digests and " +
+		share(c.Unneeded, c.Total) + " were not needed."
 }
 
 func (p *homePage) dueNote() string {

@@ -106,6 +106,14 @@ func (p *jobPage) Condition() string {
 	}
 }
 
+// WaitsFor names the reason why a job that is already due has not been sent, or returns "".
+func (p *jobPage) WaitsFor() string {
+	if len(p.Causes) == 0 || p.NextAttemptAt.After(time.Now()) {
+		return ""
+	}
+	return waitLabels[p.Causes[0].Code]
+}
+
 func waitsForPrimary(j *notifyq.Job) bool { return j.FallbackFor != uuid.Nil && !j.FallbackStarted }
 
 // SendNowEffect describes what the "Send now" button does.
@@ -275,6 +283,9 @@ func (m *shownMessage) addSource(label string, payload json.RawMessage) {
 // linked adds the relevant link to a cause.
 func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
 	shown := shownCause{Cause: *c}
+	if c.Code == notifyq.CauseCancelled && c.By == "" && isUnneeded(job) { // the timeline has the reason in words
+		shown.Reason = ""
+	}
 	switch c.Code { //nolint:exhaustive // other causes need no link
 	case notifyq.CauseGroupPaused:
 		return shownCause{*c, "groups" + groupQuery(job.Tenant, job.Group), "View the group"}

@@ -130,7 +130,7 @@ func TestSearchByIDKeyOrRecipient(t *testing.T) {
 	_, page := b.post("find", url.Values{"q": {" ann@Example.com "}})
 	require.Contains(t, page, "jobs/"+first.ID.String())
 	require.Contains(t, page, "jobs/"+second.ID.String())
-	require.Contains(t, page, "No running worker is registered for the EMAIL channel")
+	require.Contains(t, page, "No worker for this channel")
 	for _, unknown := range []string{"bob@example.com", uuid.NewString(), strings.Repeat("x", 1000), "a\x00b", hostile} {
 		status, page := b.post("find", url.Values{"q": {unknown}})
 		require.Equal(t, http.StatusOK, status, unknown)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strings"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -139,4 +140,25 @@ func TestATenantsViewerSeesNoWrittenReason(t *testing.T) {
 		require.Contains(t, page, "Cancelled on request")
 		require.NotContains(t, page, "fraud")
 	}
+}
+
+func TestAUsersPageSaysOnceWhatSentMeans(t *testing.T) {
+	t.Parallel()
+	a := open(t, console.Options{}).withTemplates("<p>News</p>")
+	support := func(*http.Request) (console.Viewer, error) {
+		return console.Viewer{Actor: "ann", AllTenants: true, MayViewUsers: true}, nil
+	}
+	a.server = httptest.NewServer(http.StripPrefix("/x/y", console.Handler(a.client, console.Options{Viewer: support})))
+	t.Cleanup(a.server.Close)
+	const caveat = "This does not confirm that it reached the recipient."
+	user := "jobs/" + a.notify("first", users.Via{Channel: "EMAIL"}).String() + "/user"
+	require.NotContains(t, a.get(user), caveat)
+	a.notify("item", users.Via{Channel: "EMAIL", Digest: time.Hour})
+	a.notify("with-fallback", users.Via{Channel: "EMAIL", Fallback: "SMS"})
+	a.work()
+	page := a.get(user)
+	require.Equal(t, 3, strings.Count(page, ">Sent</span>"))
+	require.Equal(t, 1, strings.Count(page, caveat))
+	require.Contains(t, page, ">Not needed</span>")
+	require.NotContains(t, page, "Cancelled")
 }

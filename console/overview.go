@@ -9,6 +9,7 @@ import (
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 // overviewAge is how long an overview is cached.
@@ -62,16 +63,24 @@ func (req *request) cache() *shared {
 
 // shared caches the data that is the same for all operators, because many of them reload it during an incident.
 type shared struct {
-	overview cached[*overview]
-	failures cached[part[notifyq.Failures]]
-	outcomes map[timeRange]*cached[part[[]notifyq.Outcomes]]
-	counts   *counts
+	overview      cached[*overview]
+	failures      cached[part[notifyq.Failures]]
+	outcomes      map[timeRange]*cached[part[[]notifyq.Outcomes]]
+	counts        *counts
+	reports       cached[part[store.RecentReports]]
+	cancellations cached[part[store.Cancellations]]
 }
 
 func newShared(client *notifyq.Client, log *slog.Logger) *shared {
 	s := &shared{counts: newCounts(client.Stats, log), outcomes: map[timeRange]*cached[part[[]notifyq.Outcomes]]{}}
 	s.overview.load = func(ctx context.Context) *overview { return loadOverview(ctx, client, log) }
 	s.failures.load = func(ctx context.Context) part[notifyq.Failures] { return loadFailures(ctx, client, log) }
+	s.reports.load = func(ctx context.Context) part[store.RecentReports] {
+		return loadOne(ctx, log, core.Of(client).RecentReports)
+	}
+	s.cancellations.load = func(ctx context.Context) part[store.Cancellations] {
+		return loadOne(ctx, log, core.Of(client).Cancellations)
+	}
 	for _, period := range timeRanges {
 		query := func(ctx context.Context) ([]notifyq.Outcomes, error) {
 			return client.Outcomes(ctx, notifyq.OutcomesParams{Since: period.start(time.Now()), Step: period.step})
@@ -88,6 +97,8 @@ func (s *shared) invalidate() {
 	s.overview.invalidate()
 	s.failures.invalidate()
 	s.counts.invalidate()
+	s.reports.invalidate()
+	s.cancellations.invalidate()
 }
 
 // cached holds a value for overviewAge. Concurrent callers share one load.

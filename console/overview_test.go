@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
@@ -92,4 +93,17 @@ func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {
 			time.Sleep(time.Hour)
 		}
 	})
+}
+
+func TestOverviewDoesNotCallJobsCancelledWhoseReasonsItHasNotRead(t *testing.T) {
+	t.Parallel()
+	p := &homePage{overview: &overview{}}
+	p.Stats.Value.Jobs = map[notifyq.Status]int64{notifyq.StatusCancelled: 50_000}
+	for _, p.Cancellations = range []part[store.Cancellations]{
+		{Unavailable: true},
+		{Value: store.Cancellations{Total: 10_000, Digested: 9000, Unneeded: 500, Capped: true}},
+	} {
+		require.Equal(t, []figure{{badge{"Other", "off"}, notifyq.StatusCancelled, 50_000, "in digests, not needed or cancelled"}}, p.Figures()[5:])
+	}
+	require.Equal(t, "Of the latest 10,000 other jobs, 90% are in digests and 5% were not needed.", p.CancelledSample())
 }

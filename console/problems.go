@@ -35,6 +35,8 @@ func (o *overview) Level() badge { return levels[o.Health.Level] }
 type problem struct {
 	notifyq.Problem
 	Link string // relative to the console's root; may be empty
+	// ShowAdvice is false for a warning with a link, and if the previous problem has shown the same advice.
+	ShowAdvice bool
 }
 
 // problemGroup holds the problems of one severity.
@@ -47,19 +49,26 @@ type problemGroup struct {
 // ProblemGroups returns the problems by severity, most severe first.
 func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
 	var g *problemGroup
+	var advice string // of the previous problem, if it is visible
 	for _, p := range o.Health.Problems {
 		if g == nil || g.Level != levels[p.Level] {
 			g = &problemGroup{Level: levels[p.Level]}
-			groups = append(groups, g)
+			groups, advice = append(groups, g), ""
 		}
 		if p.Error != "" {
 			p.Text = strings.ReplaceAll(p.Text, "*", dots)
 		}
+		shown := problem{Problem: p, Link: problemLink(&p, viewer)}
+		if p.Level == notifyq.HealthWarning && shown.Link != "" {
+			advice = ""
+		} else {
+			shown.ShowAdvice, advice = p.Do != advice, p.Do
+		}
 		switch g.Total++; {
 		case len(g.Shown) < problemsShown:
-			g.Shown = append(g.Shown, problem{p, problemLink(&p, viewer)})
+			g.Shown = append(g.Shown, shown)
 		case len(g.Folded) < problemsFolded:
-			g.Folded = append(g.Folded, problem{p, problemLink(&p, viewer)})
+			g.Folded = append(g.Folded, shown)
 		default:
 			g.Omitted++
 		}

@@ -47,7 +47,8 @@ func (req *request) root() string {
 type view struct {
 	Title, Name string
 	Root        string // relative URL of the console's root
-	Section     string // the active navigation item
+	Section     string // the first segment of the path
+	Navigation  []navGroup
 	Viewer      Viewer
 	SignOut     string
 	Users       bool // the viewer can open users' pages
@@ -73,7 +74,7 @@ func (req *request) render(status int, page, title string, data any) {
 	shown := view{
 		Title: title, Name: req.options.Name, Root: req.root(), Section: section, Viewer: req.viewer, SignOut: req.options.SignOut,
 		NeedsReason: req.options.RequireReason, Notice: notices[req.r.URL.Query().Get("done")], Now: time.Now(), Data: data,
-		Submitted: req.r.PostForm, Warning: req.warning(), Users: req.directory() != nil,
+		Submitted: req.r.PostForm, Warning: req.warning(), Users: req.directory() != nil, Navigation: req.navigation(),
 		tagger: sync.OnceValue(req.loadTagger),
 	}
 	var body bytes.Buffer
@@ -121,9 +122,9 @@ var notices = map[string]string{
 	"webhook-disabled":  "Endpoint disabled.",
 	"webhook-deleted":   "Endpoint deleted.",
 	"webhook-tested":    "Test event queued.",
-	"webhook-replayed":  "Replay queued.",
-	"replayed-partly":   "1,000 deliveries were replayed. More are still parked.",
-	"replayed-none":     "Nothing was replayed, because no delivery is parked or the selected one is being sent.",
+	"webhook-replayed":  "The deliveries will be resent.",
+	"replayed-partly":   "1,000 deliveries will be resent. More are still parked.",
+	"replayed-none":     "Nothing was resent, because no delivery is parked or the selected one is being sent.",
 	"event-redriven":    "Event redriven.",
 	"events-redriven":   "Events redriven (up to 1,000 at a time).",
 }

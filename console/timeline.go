@@ -105,6 +105,8 @@ func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
 	add(job.DeadLetteredAt, "bad", "Dead-lettered: "+reasons[job.Reason])
 	if inDigest(job.DigestID) {
 		add(job.CancelledAt, "open", cancellation(job))
+	} else if isUnneeded(job) && !cancelled {
+		add(job.CancelledAt, "", cancellation(job))
 	} else if !cancelled {
 		add(job.CancelledAt, "", "Cancelled: "+cancellation(job))
 	}

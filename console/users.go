@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/person"
@@ -205,7 +207,23 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 type userPage struct {
 	person.Profile
 	userRow
-	Cursor string
+	Cursor  string
+	reasons map[uuid.UUID]string // of the cancelled jobs
+}
+
+// Text omits the caveat that every sent job has, because the page shows it once.
+func (*userPage) Text(o person.Outcome) string {
+	return strings.Replace(o.Text, " "+diagnose.Unconfirmed, "", 1)
+}
+
+// Caveat explains "Sent", or returns "" if no outcome has that badge.
+func (p *userPage) Caveat() string {
+	for i := range p.Notices {
+		if slices.ContainsFunc(p.Notices[i].Outcomes, func(o person.Outcome) bool { return o.Code == string(notifyq.CauseSent) }) {
+			return "“Sent” means that the provider accepted the message. " + diagnose.Unconfirmed
+		}
+	}
+	return ""
 }
 
 func (*userPage) Origin(c person.Choice) string { return person.Origin(c) }
@@ -218,7 +236,7 @@ func (*userPage) Job(o person.Outcome) string {
 }
 
 // Badge names an outcome. A report or an inbox item's state replaces "Sent".
-func (*userPage) Badge(o person.Outcome) badge {
+func (p *userPage) Badge(o person.Outcome) badge {
 	status := notifyq.Status(o.Status)
 	switch {
 	case person.Undelivered(&o):
@@ -227,17 +245,37 @@ func (*userPage) Badge(o person.Outcome) badge {
 		return badge{Text: actionLabel(o.Code), Class: "good"}
 	case status == "SKIPPED", status == "UNKNOWN":
 		return badge{Text: actionLabel(strings.ToLower(o.Status)), Class: "warn"}
+	case status == notifyq.StatusCancelled && o.Code != string(notifyq.CauseCancelled): // such as an item that its digest omitted
+		return badge{Text: actionLabel(o.Code), Class: "off"}
 	}
-	return badge{Text: state(status), Class: stateClass(status)}
+	return statusBadge(status, p.reasons[o.JobID], uuid.Nil)
 }
 
 func (u *userRequest) show(revealed bool) error {
 	cursor := u.r.URL.Query().Get("cursor")
 	p, err := u.users.Explain(u.ctx(), u.id, person.ExplainParams{Cursor: cursor})
-	if err == nil {
-		u.render(http.StatusOK, "user", "User "+userRow{UserSummary: p.User}.Key(u.id), &userPage{p, userRow{p.User, revealed}, cursor})
+	if err != nil {
+		return err
 	}
-	return err
+	page := &userPage{Profile: p, userRow: userRow{p.User, revealed}, Cursor: cursor, reasons: u.cancelReasons(p.Notices)}
+	u.render(http.StatusOK, "user", "User "+userRow{UserSummary: p.User}.Key(u.id), page)
+	return nil
+}
+
+// cancelReasons reads what an outcome does not include. A job that cannot be read is shown as cancelled.
+func (u *userRequest) cancelReasons(notices []person.NoticeRecord) map[uuid.UUID]string {
+	reasons := map[uuid.UUID]string{}
+	for i := range notices {
+		for _, o := range notices[i].Outcomes {
+			if o.Code != string(notifyq.CauseCancelled) || o.JobID == uuid.Nil {
+				continue
+			}
+			if job, err := u.client.Get(u.ctx(), o.JobID); err == nil {
+				reasons[o.JobID] = job.Reason
+			}
+		}
+	}
+	return reasons
 }
 
 // disclosure returns the operation for an access to personal data.

@@ -213,7 +213,7 @@ func rotateWebhookSecret(w *webhookRequest) error {
 	return w.showSecret(w.hook, secret)
 }
 
-// replayWebhook replays the event that the URL names, or else the parked deliveries.
+// replayWebhook resends the event that the URL names, or else the parked deliveries.
 func replayWebhook(w *webhookRequest) error {
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookParked}
 	if query := w.r.URL.Query(); query.Has("event") {

@@ -19,7 +19,7 @@ func TestTenantManagesItsWebhookEndpoint(t *testing.T) {
 		{"", "is already in use"},
 		{"/crm", "Endpoint updated"},
 		{"/crm/test", "webhook.test"},
-		{"/crm/replay", "Nothing was replayed"},
+		{"/crm/replay", "Nothing was resent"},
 		{"/crm/rotate", "whsec_"},
 		{"/crm/disable", "disabled manually"},
 		{"/crm/enable", "Endpoint enabled"},
@@ -45,7 +45,7 @@ func TestParkedWebhookDeliveryIsMaskedAndReplayed(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, b.get("webhooks/crm"), "422 unknown contact •••")
 	_, page := b.post("webhooks/crm/replay", nil)
-	require.Contains(t, page, "Replay queued")
+	require.Contains(t, page, "will be resent")
 }
 
 func TestReadOnlyViewerSeesNoWebhookPathOrOtherTenant(t *testing.T) {

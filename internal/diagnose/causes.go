@@ -423,6 +423,9 @@ var badEndings = map[CauseCode]string{
 	CauseBounced: ", but it bounced", CauseDropped: ", but it was dropped", CauseComplained: ", but it was reported as spam",
 }
 
+// Unconfirmed is part of the text of a sent job without a delivery report. A page that lists many such jobs says it once.
+const Unconfirmed = "This does not confirm that it reached the recipient."
+
 func describeSent(s *jobState) Cause {
 	at := formatTime(s.Job.FinishedAt)
 	c := Cause{Text: "The provider accepted the notification at " + at}
@@ -431,7 +434,7 @@ func describeSent(s *jobState) Cause {
 	}
 	c.Text += badEndings[CauseCode(s.Job.DeliveryState)] + "."
 	if s.Job.DeliveryState == "" {
-		c.Text += " This does not confirm that it reached the recipient."
+		c.Text += " " + Unconfirmed
 		c.Do = "Search the provider's logs for the provider ID or the job ID."
 	}
 	return c

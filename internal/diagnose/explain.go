@@ -73,8 +73,7 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 	if err != nil {
 		return err
 	}
-	s.cancelRequested, s.groupPausedAt = job.Withdrawn != "" || stops.Cancelled(group, job.ID), stops.PausedAt(group)
-	s.groupPausedInAll = stops.PausedInAllTenants(job.Group)
+	s.setStops(stops)
 	if job.Status != store.StatusPending {
 		return nil
 	}
@@ -99,6 +98,13 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 		}
 	}
 	return r.loadLimits(ctx, s)
+}
+
+func (s *jobState) setStops(stops store.Stops) {
+	job := &s.Job
+	group := store.GroupKey{Tenant: job.Tenant, Name: job.Group}
+	s.cancelRequested, s.groupPausedAt = job.Withdrawn != "" || stops.Cancelled(group, job.ID), stops.PausedAt(group)
+	s.groupPausedInAll = stops.PausedInAllTenants(job.Group)
 }
 
 func (r Reader) hungJobs(ctx context.Context, channel string) (int, error) {

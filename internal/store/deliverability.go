@@ -238,6 +238,27 @@ func (s *Store) PruneBounceCounts(ctx context.Context, pool *pgxpool.Pool, limit
 	return deleteUpTo(ctx, pool, s.sql(pruneBounceCountsSQL), limit)
 }
 
+// RecentReports says whether delivery reports are in use, and counts a tenant's bad ones like [ReportRates].
+type RecentReports struct {
+	InUse               bool // in the last 30 days, a report arrived or was expected on some channel
+	Bounced, Complained int
+}
+
+var recentReportsSQL = register(`
+select exists (select from @report_counts c where c.channel >= ''), coalesce(sum(c.bounced), 0), coalesce(sum(c.complained), 0)
+  from (select c.bounced, c.complained from @bounce_counts c
+         where c.tenant = any(array[$1::text]) and c.hour >= ` + thisHourSQL + ` - 24 order by c.tenant desc, c.hour desc limit $2) c`)
+
+// RecentReports reads only hourly counters. If tenant is nil, it sets only InUse, because [Store.ChannelStates] has the counts.
+func (s *Store) RecentReports(ctx context.Context, pool *pgxpool.Pool, tenant *string) (r RecentReports, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(recentReportsSQL), tenant, maxBounceRows).QueryRow(func(row pgx.Row) error {
+			return row.Scan(&r.InUse, &r.Bounced, &r.Complained)
+		})
+	})
+	return r, err
+}
+
 // Limits on the work of Reputations.
 const (
 	maxBounceRows  = 50_000

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -125,11 +126,7 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 			return row.Scan(&at.Now, timeScanner{&at.LockedAt}, timeScanner{&at.PausedAt}, &at.PausedWith, &at.PausedBy.Actor, &at.PausedBy.Reason,
 				timeScanner{&at.SlotAt}, &at.Ahead, &at.Unanswered, &at.Resumable, &at.Subqueue)
 		})
-		s.queueExpiries(b, []uuid.UUID{id}, func(_ uuid.UUID, e Expiry) {
-			if j := &at.Job; j.ExpiresAt.IsZero() && j.Status != StatusSent && j.Status != StatusCancelled {
-				j.ExpiresAt, at.ExpiresByPolicy = e.At, !e.At.IsZero()
-			}
-		})
+		s.queueExpiries(b, []uuid.UUID{id}, func(_ uuid.UUID, e Expiry) { at.setExpiry(e) })
 		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.LastUnknown, &at.Proven, &at.InDoubt)
 		})
@@ -148,6 +145,50 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 		})
 	})
 	return at, ok, err
+}
+
+func (at *Situation) setExpiry(e Expiry) {
+	if j := &at.Job; j.ExpiresAt.IsZero() && j.Status != StatusSent && j.Status != StatusCancelled {
+		j.ExpiresAt, at.ExpiresByPolicy = e.At, !e.At.IsZero()
+	}
+}
+
+var situationsSQL = register(`
+select n.id, statement_timestamp(), (select max(c.paused_at)` + coveringStatesSQL("n.channel") + `),
+       (select r.reserved_at from @rate_limit_reservations r where r.job_id = any(array[n.id]) and r.booked)
+  from @notifications n where n.id = any($1::uuid[])`)
+
+// Situations is [Store.Situation] for a list of jobs, in one round trip. It sets only the jobs, their expiries, Now, Workers,
+// ForTenant, PausedAt and SlotAt.
+func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.UUID, tenant *string) (all []Situation, err error) {
+	var workers []KnownWorker
+	of := func(id uuid.UUID) *Situation {
+		if i := slices.IndexFunc(all, func(at Situation) bool { return at.Job.ID == id }); i >= 0 {
+			return &all[i]
+		}
+		return new(Situation) // another tenant's job
+	}
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
+			w, err := scanWorker(row)
+			workers = append(workers, w)
+			return err
+		})
+		each(b, s.sql(jobsSQL), []any{uuids(ids), tenant}, func(row pgx.CollectableRow) error {
+			all = append(all, Situation{Workers: workers, ForTenant: tenant != nil})
+			return row.Scan(all[len(all)-1].Job.targets()...)
+		})
+		each(b, s.sql(situationsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) error {
+			var id uuid.UUID
+			var now, pausedAt, slotAt time.Time
+			err := row.Scan((*[16]byte)(&id), &now, timeScanner{&pausedAt}, timeScanner{&slotAt})
+			at := of(id)
+			at.Now, at.PausedAt, at.SlotAt = now, pausedAt, slotAt
+			return err
+		})
+		s.queueExpiries(b, ids, func(id uuid.UUID, e Expiry) { of(id).setExpiry(e) })
+	})
+	return all, err
 }
 
 // Redrivable reports whether a redrive would accept the job, provided that it has failed or was dead-lettered.

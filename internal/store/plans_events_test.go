@@ -97,6 +97,12 @@ func (p *planTables) samplePlans() map[string]planned {
 				"Seq Scan on channel_states", "notification_outcomes_pkey", "notification_outcomes_tenant_status", "notification_queue_tenant", "notifications_tenant",
 			},
 		},
+		"cancellations": {
+			sql: p.store.sql(cancellationsSQL), args: []any{UnneededReasons, planBatch, nil}, reads: []string{"notification_outcomes_status"},
+		},
+		"a tenant's cancellations": {
+			sql: p.store.sql(tenantCancellationsSQL), args: []any{UnneededReasons, planBatch, "rare"}, reads: []string{"notification_outcomes_tenant_status"},
+		},
 		"channel states": {
 			sql: p.store.sql(channelStatesSQL), args: []any{AheadCap + 1, limitedCap}, most: 9 * (AheadCap + 1), walks: true, sorts: 1, // of channels, of which there are three
 			reads: []string{

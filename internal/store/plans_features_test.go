@@ -93,6 +93,13 @@ func (p *planTables) checkGroups(t *testing.T) {
 		"tenant's list":      {sql: sql(listTenantGroupsSQL), args: []any{"", "", "", "", 50}, reads: append([]string{"notifications_tenant_group"}, both...)},
 		"spellings":          {sql: sql(groupSpellingsSQL), args: []any{AllTenants, cases}, reads: []string{"notifications_group"}},
 		"tenant's spellings": {sql: sql(tenantGroupSpellingsSQL), args: []any{"", cases}, reads: []string{"notifications_tenant_group"}},
+		"cancellations": {
+			sql: sql(groupCancellationsSQL), args: []any{UnneededReasons, planBatch, "many", "k5"}, reads: []string{"notifications_group", outcomeByID},
+		},
+		"cancellations in all tenants": {
+			sql: sql(allTenantsCancellationsSQL), args: []any{UnneededReasons, planBatch, AllTenants, "k5"},
+			reads: []string{"notifications_group", outcomeByID},
+		},
 		"progress in all tenants": {
 			sql: sql(allTenantsProgressSQL), args: []any{AllTenants, "k5", denseFrom},
 			reads: []string{"groups_sweeping", "notifications_group", "notification_queue_pkey", "notification_outcomes_pkey", "category_usage_pkey", "notifications_pkey"},
@@ -217,6 +224,7 @@ func (p *planTables) deliverabilityPlans() map[string]planned {
 		"newer":            newer,
 		"scopes":           scopes(bouncingScopesSQL, nil, "bounce_counts_hour"),
 		"scopes of tenant": scopes(bouncingScopesOfTenantSQL, new("a"), "bounce_counts_pkey"),
+		"recent reports":   {sql: p.store.sql(recentReportsSQL), args: []any{"a", planBatch}, reads: []string{"bounce_counts_pkey", "report_counts_pkey"}},
 		"prune":            {sql: p.store.sql(pruneBounceCountsSQL), args: []any{planBatch}, reads: []string{"bounce_counts_hour", "bounce_counts_pkey"}},
 	}
 }

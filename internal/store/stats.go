@@ -167,6 +167,72 @@ func (s *Store) tenantStatsText(tenant string) string {
 	return s.expand(tenantStatsSQL, "{live}", live, "{latest}", w.latest("x"))
 }
 
+// UnneededReasons are the reasons of jobs that were cancelled because another job took their place, or because their
+// message was no longer needed.
+var UnneededReasons = []string{"replaced", "fallback_started", "fallback_unused", OmittedRead}
+
+// Cancellations counts cancelled jobs by their reason.
+type Cancellations struct {
+	Total              int64
+	Digested, Unneeded int64 // parts of Total
+	Capped             bool  // there may be further cancelled jobs
+}
+
+// CancellationsCap is how many of the latest cancelled jobs are read. No index has their reasons.
+const CancellationsCap = 10_000
+
+// An operator's reason always has a private_reason.
+const cancellationsTemplate = `
+select count(*), count(*) filter (where o.private_reason is null and o.reason = '` + ReasonDigested + `'),
+       count(*) filter (where o.private_reason is null and o.reason = any($1::text[]))
+  from ({jobs} limit $2) o`
+
+var (
+	cancellationsSQL = register(cancellationsTemplate, "{jobs}", `
+select o.reason, o.private_reason from @notification_outcomes o
+ where $3::text is null and o.status = any(array[{cancelled}::smallint]) and o.status <> {sent} order by o.status desc, o.id desc`)
+	tenantCancellationsSQL = register(cancellationsTemplate, "{jobs}", `
+select o.reason, o.private_reason from @notification_outcomes o
+ where o.tenant = any(array[$3::text]) and o.status = any(array[{cancelled}::smallint]) and o.status <> {sent}
+ order by o.tenant desc, o.status desc, o.id desc`)
+
+	groupCancellationsSQL      = registerGroupCancellations(`n.tenant = $3`)
+	allTenantsCancellationsSQL = registerGroupCancellations(`$3::text is not null`)
+)
+
+func registerGroupCancellations(member string) statement {
+	return register(cancellationsTemplate, "{jobs}", `
+select o.* from (select n.id from @notifications n where `+member+` and n.group_name = any(array[$4::text]) order by n.group_name) n
+ cross join lateral (
+     select o.reason, o.private_reason from @notification_outcomes o where o.id = n.id and o.status + 0 = {cancelled} offset 0) o`)
+}
+
+// Cancellations counts the latest cancelled jobs of a tenant, or of all tenants if it is nil.
+func (s *Store) Cancellations(ctx context.Context, pool *pgxpool.Pool, tenant *string) (Cancellations, error) {
+	if tenant != nil {
+		return s.countCancellations(ctx, pool, tenantCancellationsSQL, CancellationsCap, tenant)
+	}
+	return s.countCancellations(ctx, pool, cancellationsSQL, CancellationsCap, nil)
+}
+
+// GroupCancellations counts the cancelled jobs of a group. It looks up every job of the group.
+func (s *Store) GroupCancellations(ctx context.Context, pool *pgxpool.Pool, g GroupKey) (Cancellations, error) {
+	if g.Tenant == AllTenants {
+		return s.countCancellations(ctx, pool, allTenantsCancellationsSQL, CountCap, g.Tenant, g.Name)
+	}
+	return s.countCancellations(ctx, pool, groupCancellationsSQL, CountCap, g.Tenant, g.Name)
+}
+
+func (s *Store) countCancellations(ctx context.Context, pool *pgxpool.Pool, st statement, limit int64, args ...any) (c Cancellations, err error) {
+	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(st), append([]any{UnneededReasons, limit}, args...)...).QueryRow(func(row pgx.Row) error {
+			return row.Scan(&c.Total, &c.Digested, &c.Unneeded)
+		})
+	})
+	c.Capped = c.Total >= limit
+	return c, err
+}
+
 // EventCap caps each event count.
 const EventCap = 100_000
 

@@ -1,4 +1,4 @@
-// Package core gives package users a client's rules and schema without adding to the public API.
+// Package core gives packages users and console a client's rules and schema without adding to the public API.
 package core
 
 import (
@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -18,7 +19,7 @@ import (
 // Client is a *notifyq.Client, which this package cannot import.
 type Client interface{ Wake() }
 
-// Parts are the parts of a client that package users shares.
+// Parts are the parts of a client that those packages share.
 type Parts struct {
 	Store  *store.Store
 	Log    *slog.Logger
@@ -59,6 +60,12 @@ type Parts struct {
 	ServedChannels func(ctx context.Context) []string
 	// KnownChannels returns the channels of the client's configuration and, unless it fails, of the registered workers.
 	KnownChannels func(ctx context.Context) ([]string, error)
+
+	// The console reads these. Each is limited to the client's tenant, except that the caller must check a group's.
+	Waits              func(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]diagnose.Wait, error)
+	RecentReports      func(ctx context.Context) (store.RecentReports, error)
+	Cancellations      func(ctx context.Context) (store.Cancellations, error)
+	GroupCancellations func(ctx context.Context, g store.GroupKey) (store.Cancellations, error)
 }
 
 // Restorer replays events about stored users. The value in Parts.Directory implements it.

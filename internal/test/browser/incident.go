@@ -29,7 +29,7 @@ type incident struct {
 
 	refused, deadLettered, waiting, sent, scheduled, erased   uuid.UUID // jobs to look at
 	sensitive, digestItem, ofPausedTenant, bounced, delivered uuid.UUID
-	redrive                                                   uuid.UUID
+	redrive, unusedFallback                                   uuid.UUID
 }
 
 // begin starts the workers and returns once the failures have occurred.

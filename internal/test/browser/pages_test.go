@@ -27,7 +27,7 @@ func checkAccessible(t *testing.T, tab context.Context) { //nolint:revive // t c
 	for _, look := range []struct {
 		scheme string
 		width  int64
-	}{{"dark", 390}, {"light", 1280}} {
+	}{{"dark", 360}, {"light", 1280}} {
 		do(t, tab, inScheme(look.scheme), chromedp.EmulateViewport(look.width, 800))
 		require.Empty(t, strings.Join(got(t, tab, chromedp.Evaluate[[]string](violations, chromedp.EvalAwaitPromise)), "\n"), look.scheme)
 		require.LessOrEqual(t, got(t, tab, chromedp.Evaluate[int64](`document.documentElement.scrollWidth`)), look.width, "the page scrolls sideways")

@@ -29,7 +29,7 @@ func takePictures(ctx context.Context, base, folder, only string, m *incident) e
 	for name, s := range m.scenes() {
 		open := s.open(base)
 		for _, scheme := range []string{"light", "dark"} {
-			for _, width := range []int64{1280, 390} {
+			for _, width := range []int64{1280, 360} {
 				file := fmt.Sprintf("%s-%s-%d", name, scheme, width)
 				if only != "" && !slices.Contains(strings.Split(only, ","), file) {
 					continue
@@ -98,6 +98,10 @@ func (m *incident) scenes() map[string]*scene {
 		"activity-group":    {path: "activity" + like},
 		"activity-campaign": {path: "activity?status=FAILED&tenant=retail&group=spring-sale"},
 		"activity-long":     {path: "activity?tenant=" + longTenant},
+		"activity-pending":  {path: "activity?status=PENDING&since=2020-01-01T00:00"},
+		"activity-routine":  {path: "activity?status=CANCELLED"},
+		"group-routine":     {path: "groups?name=workshop&tenant=retail"},
+		"job-not-needed":    {path: "jobs/" + m.unusedFallback.String()},
 		"activity-empty":    {path: "activity?channel=FAX"},
 		"activity-invalid":  {path: "activity?channel=1"},
 		"cancel":            {path: "activity/cancel?status=PENDING&channel=LETTER"},

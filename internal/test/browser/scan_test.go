@@ -67,7 +67,7 @@ func TestLongScanContinuesWithoutClicks(t *testing.T) {
 		want string
 	}{
 		{filter("FAX"), "order-4000-fax"},
-		{filter("TELEX"), "No notifications match these filters"},
+		{filter("TELEX"), "No jobs match these filters"},
 		{search("fax-17"), "order-4000-fax"},
 		{search("fax-18"), "No jobs found"},
 	} {

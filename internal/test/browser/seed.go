@@ -73,7 +73,7 @@ func (m *incident) fill(ctx context.Context) error {
 	if err := m.settled(ctx); err != nil {
 		return err
 	}
-	return errors.Join(m.seedUser(ctx), m.seedHistory(ctx), m.seedMail(ctx), m.seedOptions(ctx), m.seedLimits(ctx), m.operate(ctx))
+	return errors.Join(m.seedUser(ctx), m.seedHistory(ctx), m.seedMail(ctx), m.seedRoutine(ctx), m.seedOptions(ctx), m.seedLimits(ctx), m.operate(ctx))
 }
 
 func (m *incident) schedule(ctx context.Context, s sample, order int) error {

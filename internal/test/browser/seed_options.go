@@ -56,3 +56,28 @@ func (m *incident) seedOptions(ctx context.Context) error {
 		retail.Group("pickup-17").Pause(ctx, op),
 	)
 }
+
+// seedRoutine adds a group whose jobs end as CANCELLED in normal operation: a replaced job, an unused fallback and a digest's items.
+func (m *incident) seedRoutine(ctx context.Context) error {
+	text := []byte(`{"text":"Hello"}`)
+	digest := &notifyq.Digest{Key: "comments", Window: time.Hour}
+	var last notifyq.Job
+	for _, n := range []notifyq.Notification{
+		{IdempotencyKey: "reminder-1", Delay: time.Hour},
+		{IdempotencyKey: "reminder-2", Replace: true},
+		{IdempotencyKey: "invitation", Fallback: &notifyq.Fallback{Channel: notifyq.ChannelSMS, Recipient: "+15550178", Payload: text}},
+		{IdempotencyKey: "comment-1", Digest: digest},
+		{IdempotencyKey: "comment-2", Digest: digest},
+	} {
+		n.Tenant, n.Group, n.Channel, n.Recipient, n.Payload = "retail", "workshop", notifyq.ChannelEmail, "ida@example.com", text
+		made, err := m.client.Schedule(ctx, n)
+		if err != nil {
+			return err
+		}
+		if last = made.Job; n.Fallback != nil {
+			m.unusedFallback = last.FallbackID
+		}
+	}
+	_, err := m.client.SendNow(ctx, last.ID, notifyq.Operation{Actor: "ops"})
+	return err
+}

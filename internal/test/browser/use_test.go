@@ -77,7 +77,7 @@ func TestConsoleWorksWithoutScript(t *testing.T) {
 	page := got(t, tab, chromedp.OuterHTML(`main`))
 	require.Contains(t, page, "slow39@example.com")
 	require.Contains(t, page, "&lt;script&gt;alert(1)&lt;/script&gt;")
-	do(t, tab, loads(chromedp.Click(`nav a[href$=channels]`)), chromedp.WaitReady(`#workers`))
+	do(t, tab, loads(chromedp.Click(`nav a[href$=deliverability]`)), loads(chromedp.Click(`nav a[href$=channels]`)), chromedp.WaitReady(`#workers`))
 }
 
 func TestBackButtonKeepsSearchResults(t *testing.T) {

@@ -1,0 +1,62 @@
+package console
+
+import (
+	"slices"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// Jobs end as CANCELLED in normal operation: they join a digest, are replaced, or turn out not to be needed. The console
+// says "Cancelled" only of the others.
+
+// statusBadge names a job's status.
+func statusBadge(status notifyq.Status, reason string, digestID uuid.UUID) badge {
+	switch {
+	case inDigest(digestID):
+		return badge{"In digest", "open"}
+	case status != notifyq.StatusCancelled:
+	case reason == notifyq.ReasonReplaced, reason == notifyq.ReasonFallbackStarted:
+		return badge{"Replaced", "off"}
+	case slices.Contains(store.UnneededReasons, reason):
+		return badge{"Not needed", "off"}
+	}
+	return badge{state(status), stateClass(status)}
+}
+
+// isUnneeded reports whether a job was cancelled because it was replaced or is not needed.
+func isUnneeded(j *notifyq.Job) bool {
+	return j.Status == notifyq.StatusCancelled && slices.Contains(store.UnneededReasons, j.Reason)
+}
+
+// figure is a card with a number of jobs.
+type figure struct {
+	badge
+	Status notifyq.Status // of the jobs
+	Count  int64
+	Note   string
+}
+
+// statusFigures returns a card for each status. The last one counts all cancelled jobs.
+func statusFigures(jobs map[notifyq.Status]int64) []figure {
+	all := make([]figure, len(states))
+	for i, s := range states {
+		all[i] = figure{badge: badge{state(s), stateClass(s)}, Status: s, Count: jobs[s]}
+	}
+	return all
+}
+
+// withRoutine moves the routine cancellations from the last card to cards of their own.
+func withRoutine(all []figure, digested, unneeded int64) []figure {
+	cancelled := &all[len(all)-1]
+	cancelled.Count = max(0, cancelled.Count-digested-unneeded) // the counts come from different queries
+	if digested > 0 {
+		all = append(all, figure{badge{"In digests", "open"}, notifyq.StatusCancelled, digested, ""})
+	}
+	if unneeded > 0 {
+		all = append(all, figure{badge{"Not needed", "off"}, notifyq.StatusCancelled, unneeded, "or replaced"})
+	}
+	return all
+}
