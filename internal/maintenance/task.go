@@ -1,7 +1,3 @@
-// Package maintenance runs the periodic work that needs no provider: recovery, expiry, retention, archiving and redrives.
-//
-// Every worker runs every task, in small statements that skip locked rows, so there is no leader and concurrent workers
-// share the work. Tasks are never queued as jobs, because the queue may be what is stuck.
 package maintenance
 
 import (

@@ -3,6 +3,19 @@
 //
 // Every call builds a [Batch] and inserts it. Items whose key already exists are resolved against the existing job.
 // [Producer.Schedule] forms its batch from concurrent calls.
+//
+// # Waking the workers
+//
+// Workers poll. A wake-up only makes the next poll happen sooner, so a lost one costs only time.
+//
+// A NOTIFY in a caller's transaction would serialize all commits. Instead, the commit watcher in
+// internal/producer/commits.go asks for the transaction's status from another connection, and wakes the workers after a
+// commit. The insert returns the transaction's ID for that purpose. While the transaction stays open, the checks become
+// less frequent, and they stop after 5 s.
+//
+// The watcher's checks, the notifications and the polls are each rate limited by a timing.Pace, so a stream of jobs
+// shares their fixed costs. A worker that has found jobs polls again without a wake-up. The three delays therefore do not
+// add up.
 package producer
 
 import (

@@ -1,31 +1,3 @@
-// Package relay publishes the outbox: it claims due events, sends them, records the outcomes and monitors endpoints.
-// Publishers and policies are injected as functions, and the SQL is in package store.
-//
-// # Life of an event
-//
-//	claimer ──▶ inFlight ──▶ sender (a goroutine each) ──▶ recorder
-//	                             │                            │
-//	                             └── watchdog                 └── renewLeases, while recording fails
-//
-// The relay claims an event only when it can send it immediately. The event is in flight until its outcome is written,
-// so memory is bounded by Concurrency and, because bodies can be large, by a byte limit.
-//
-// # Endpoints
-//
-// An event's endpoint is known only after the claim. If the endpoint has no room, the event is released until a slot is
-// expected. If that is far off or the circuit is open, the event is deferred: its row names the endpoint, and claims
-// skip it until a relay resumes it. While resumed events get too few slots, new events are deferred behind them. A
-// relay with a single endpoint claims only probes while the circuit is open.
-//
-// # Leases and tokens
-//
-// The relay measures a lease from before it sent the claim, on a clock that cannot run slower than the database's. A
-// send is limited to Timeout or the remaining lease, whichever is shorter, so no other relay sends the event
-// concurrently. If too little time remains, the event is released unsent. Every statement that ends a claim is also
-// fenced by its token, and no transaction is open during a send.
-//
-// Unacknowledged events stay in the outbox. If a relay crashes or loses its lease before it records an acknowledgement,
-// the event is sent again with the same ID.
 package relay
 
 import (

@@ -31,4 +31,53 @@
 //   - Several rows of one table are locked with SKIP LOCKED or in id order.
 //   - A job's queue row comes before its outcome, notification, attempts, event and reservation.
 //   - An endpoint comes before its events, and a redrive before its jobs.
+//
+// # Payloads
+//
+// Large payloads. A payload over 64 KiB, or with a reference to stored content, is packed (internal/wire/content). Its
+// long strings go to the table contents, and the job keeps a manifest that refers to them. A partial index on the
+// manifests finds the jobs that use a content, so there are no reference counts. Scheduling takes a shared lock on a
+// content before it inserts a job. Deletion skips locked contents, and checks for jobs again in a new snapshot.
+//
+// Sensitive payloads. A sensitive payload is stored in the queue row, even if it is large. Ending a job deletes that row,
+// so no statement needs a separate step to erase it.
+//
+// Flags. Whether a job is packed, has options or needs a hook is stored in bits of on_ambiguous (see
+// docs/contributing/encodings.md). A check constraint uses them to reject a claim by a worker that is too old for the
+// job. They are not separate columns, because an older release's redrive would not have copied those. Add no further
+// meanings to this column.
+//
+// # API keys
+//
+// The service's database role cannot write api_keys, so a compromised process cannot give itself a lasting key for all
+// tenants. It changes tenants' keys through change_tenant_key, which runs as the schema's owner. That function validates
+// and audits every call itself.
+//
+// # Lists, search and erasure
+//
+// An index on all jobs slows scheduling or draining by about 10%, so list filters add none. A job's ID starts with its
+// creation time, so a time range is a range of IDs. Other filters are checked during a scan of the most selective index.
+// That scan stops at a time limit and returns its position. Bulk cancellation pages through the same scan.
+//
+// Search and erasure share recipient.go. It finds an address's other spellings by extending matching prefixes in the
+// recipient index. Erasure also searches the idempotency keys in events and webhook deliveries, which can outlive their
+// jobs.
+//
+// An application can map several addresses to one recipient key with its own function. A second index has the addresses
+// that differ from their keys, and events keep a hash of that address. Any client can therefore erase an address without
+// having that function. Client.job redacts every job that a client returns.
+//
+// Erasure also removes the address from operators' reasons, which are free text. Each erasure adds a reason, so a full
+// scan would get slower each time. record_erasure finds candidates through indexes on hashed words, and applies its exact
+// pattern only to those.
+//
+// # Citus
+//
+// Citus copies a common table expression (CTE) to every node if an insert in another CTE reads it. One stopped node would
+// then fail the statements of every schema. The form that avoids the copy needs extra CTEs. internal/store/citus.go
+// therefore derives that form from each statement, so only Citus pays for it. A store detects the kind of server with one
+// query in its lifetime.
+//
+// Citus also plans such a statement on every call. One job in a caller's transaction is therefore stored with two INSERT
+// … VALUES, which the coordinator only forwards. Go then computes the ID and the times, from the coordinator's clock.
 package store

@@ -1,5 +1,19 @@
 // Package delivery applies delivery reports: it stores them, updates their jobs, suppresses addresses and settles unknown
 // outcomes.
+//
+// A batch of reports is applied in one transaction. A report can resolve an unknown outcome, which prevents a duplicate.
+// It never takes a claimed job from its worker, because reports often arrive just before an ordinary success is recorded.
+// Instead, the recorder and a pre-send check look for reports after an unknown outcome. A maintenance task rechecks
+// reports that came early.
+//
+// A retry can wait for a report. A pre-send check implements that wait, so it also covers jobs from crashed workers, and
+// failover.
+//
+// Providers' message IDs have no index, because it would slow every delivery.
+//
+// A report can add an address to the suppression list. One function, Report.suppressions, decides which tenants that
+// entry covers, from the tenant of the report's job. An opt-out must apply at once, even if that job has not been found
+// yet. The entry then covers the likely tenants, and a later match corrects the guess.
 package delivery
 
 import (

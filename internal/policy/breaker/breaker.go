@@ -1,16 +1,3 @@
-// Package breaker decides which of a channel's jobs to hold back while calls fail, are throttled or are slow. It does no
-// I/O and reads no clock.
-//
-// Every job belongs to up to five scopes: its recipient, its route (tenant and destination), its destination, its tenant
-// and the provider. A bad call is evidence against all of them, unless the provider states one, and a good call clears
-// them all. A scope is restricted only when its evidence spans several narrower scopes. There are three restrictions:
-//
-//   - Failures open a circuit, and only probes pass (circuit.go, probe.go).
-//   - Throttling lowers the rate (throttle.go).
-//   - Slow calls limit the share of slots (slow.go).
-//
-// A worker restricts only what has failed for itself, so one misconfigured worker cannot stop the others. Workers share
-// their open circuits in order to take turns at probing (fleet.go).
 package breaker
 
 import (

@@ -1,5 +1,3 @@
-// Package category applies stored category policies at the pre-send gate. It decides quiet hours itself, and passes limits
-// to package ratelimit.
 package category
 
 import (

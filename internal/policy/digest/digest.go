@@ -1,11 +1,3 @@
-// Package digest combines items into digests at the pre-send gate.
-//
-// An item becomes due at the end of its own window, so claiming one closes the window of its whole bucket. One transaction
-// then stores the digests of several windows and ends their items. No row represents an open window, so producers take no lock, and an item that
-// commits late is simply part of the next digest.
-//
-// A digest is built only when it may be sent. Until then its items stay pending, so they can still expire or be withdrawn,
-// and later items join them.
 package digest
 
 import (

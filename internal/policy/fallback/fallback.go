@@ -1,5 +1,3 @@
-// Package fallback is the pre-send check that decides whether a fallback is needed. The primary stays as it is until the
-// fallback's call starts, because a limit may still stop that call.
 package fallback
 
 import (

@@ -1,8 +1,3 @@
-// Package gate defines the checks that a claimed job passes before each attempt.
-//
-// The engine runs them on each claim's jobs before these wait for a slot, and again if the result is more than MaxAge old
-// when a job is about to start. A job that does not pass uses no attempt, rate limit slot or retry time, and the circuit
-// breaker does not see it.
 package gate
 
 import (

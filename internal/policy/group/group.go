@@ -1,4 +1,3 @@
-// Package group has the pre-send check for paused groups and cancelled jobs, and the warnings of group operations.
 package group
 
 import (

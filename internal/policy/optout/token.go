@@ -1,4 +1,8 @@
 // Package optout creates and reads unsubscribe links.
+//
+// A pre-send check attaches the link. Its token is self-contained, so sending writes nothing, and the link outlives the
+// job. Its key derives from the suppression list's secret, and not from ENCRYPTION_KEYS. Rotating those would change the
+// request of a retry, and break links that were already sent.
 package optout
 
 import (

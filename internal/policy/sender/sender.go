@@ -1,4 +1,8 @@
 // Package sender provides tenants' stored lists of allowed senders to clients and workers.
+//
+// A tenant can have a list of allowed sender addresses. Only a provider knows its configured senders and sees the final
+// payload. A pre-send check therefore only attaches the list to the job, and the provider decides. Each claim reports
+// whether any list exists, so the check reads nothing until one does.
 package sender
 
 import (

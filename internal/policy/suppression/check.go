@@ -1,4 +1,11 @@
 // Package suppression applies the suppression list at the pre-send gate.
+//
+// Each claim and handoff also returns store.Rules, which says whether the suppression list has any entry, or any user has
+// opted out. An empty list therefore needs no lookup. Otherwise, a pre-send check looks up each address in an index of
+// 64-bit keyed hashes.
+//
+// The hash key and address.Canonical must never change. An erased address leaves only its hash, so it cannot be hashed
+// again.
 package suppression
 
 import (

@@ -1,4 +1,21 @@
 // Package journal reads what happened after a backup, from stored events or a vendor's log.
+//
+// # Replay after a restore
+//
+// replay.go applies jobs, preferences, suppressions, erasures and purges, in that order. internal/wire/journal reads its
+// input.
+//
+//   - Only this audited action ends an unattempted job as sent. A delivery report must not, because a staging copy has
+//     the same job IDs.
+//   - A digest's ID derives from its items (internal/policy/digest/id.go). A rebuilt digest thus has the same delivery
+//     key, and a key in a vendor's log leads back to the items. created_at is the time in that ID, and scheduled_at is
+//     when the digest was built.
+//   - A replay stores no progress. Each change compares its event's time with the data, which also makes events from
+//     before the backup harmless.
+//   - Restore events have an option of their own, because an existing receiver may refuse an unknown topic. A replay
+//     writes none.
+//   - The people behind hashes are found by hashing every stored name. An index would slow scheduling for a rare
+//     operation.
 package journal
 
 import (

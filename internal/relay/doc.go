@@ -1,0 +1,53 @@
+// Package relay publishes the outbox: it claims due events, sends them, records the outcomes and monitors endpoints.
+// Publishers and policies are injected as functions, and the SQL is in package store.
+//
+// # Life of an event
+//
+//	claimer ──▶ inFlight ──▶ sender (a goroutine each) ──▶ recorder
+//	                             │                            │
+//	                             └── watchdog                 └── renewLeases, while recording fails
+//
+// The relay claims an event only when it can send it immediately. The event is in flight until its outcome is written, so
+// memory is bounded by Concurrency and, because bodies can be large, by a byte limit.
+//
+// # Endpoints
+//
+// An event's endpoint is known only after the claim. If the endpoint has no room, the event is released until a slot is
+// expected. If that is more than 10 s away or the circuit is open, the event is deferred: its row names the endpoint, and
+// claims skip it until a relay resumes it. The oldest are resumed first. While the endpoint is busy, each resumed event
+// lets one new event compete, so neither kind starves. A relay with a single endpoint claims only probes while the
+// circuit is open.
+//
+// # Leases and tokens
+//
+// The relay measures a lease from before it sent the claim, on a clock that cannot run slower than the database's. A send
+// is limited to Timeout or the remaining lease, whichever is shorter, so no other relay sends the event concurrently. If
+// too little time remains, the event is released unsent. Every statement that ends a claim is also fenced by its token,
+// and no transaction is open during a send.
+//
+// Unacknowledged events stay in the outbox. If a relay crashes or loses its lease before it records an acknowledgement,
+// the event is sent again with the same ID.
+//
+// # Events and claims
+//
+// A job's event stores no body. The relay derives it from the event's row and the notification. Before retention deletes
+// a notification, it copies the details to its unpublished events.
+//
+// The events in flight take at most 64 MiB. A claim moves next_attempt_at to the end of the lease, so events need no
+// recovery task and no index of claims. An expired claim counts as a failure, which exposes an event that crashes its
+// relay. internal/relay/sender.go decides whether to retry an event or to park it, which stops its retries.
+//
+// If results cannot be written, the relay renews their leases, and stops claiming once it is full.
+//
+// Every 5 s, relays write changes in an endpoint's health to a shared row, which determines when to disable it. Rows are
+// keyed by name and address, so old and new configurations do not overwrite each other.
+//
+// # Endpoints of tenants
+//
+// The transaction that causes an event inserts a row into webhook_deliveries for each matching endpoint of the tenant. A
+// second relay publishes that table, so tenants share no capacity with the operator's events. That relay starts once the
+// first endpoint exists.
+//
+// Every claim reads its endpoints' URLs, secrets and states, so there is no cache to invalidate. An application's own
+// events are not sent to tenants, because their bodies may be internal to the operator.
+package relay

@@ -1,0 +1,28 @@
+package templates
+
+// This file explains the package's design to maintainers.
+//
+// templates renders in the Prepare hook. Templates cannot be uploaded, because a running Go template cannot be
+// interrupted.
+//
+// At load time, every printed value is routed through a function, so the renderer knows which text came from a variable.
+// To shorten a message, it renders again with lower lengths for those variables, and bisects. The result depends only on
+// the job, its time zone and the files, so every attempt has the same content while those stay the same.
+// internal/wire/size has the vendors' limits, which the providers' checks also use.
+//
+// A notice's jobs differ only in their user, so built-in validators see one job for each channel and locale
+// (similarJobs). That job gets an ordinary name, so the order of the users does not decide. If it is invalid, they see
+// every job. An application's validators see every job, because they may depend on the user. Workers share decoded
+// variables and the output of loops (sharedPayloads). That cache has only weak pointers, so an entry needs memory only
+// while a job uses it. A job finds an entry by its tenant and its own payload's bytes, so erasure needs no invalidation.
+//
+// Reveal renders a job again, so no copy is stored. sentSQL records the inputs that the job lacks, a hash of the
+// templates and a short checksum (store.Rendering). The stand-in for the unsubscribe link has the real link's length, so
+// the message is shortened in the same way.
+//
+// Scheduling is stricter than sending. A worker sends a stored job with a warning where scheduling would refuse it,
+// because an earlier release may have accepted it.
+//
+// Each kind of value has one reader: number in templates, timing.Parse and mailaddr.Mailbox. internal/base/cldr formats
+// values with a generated table, and decodes only the locales in use. A template's functions cannot reach their job, so a
+// file that prints money has a copy for readers who would misread its symbol.
