@@ -1,4 +1,4 @@
-# What a release publishes; see docs/releasing.md. Run it with .ci/goreleaser.
+# What a release publishes; see docs/contributing/releasing.md. Run it with .ci/goreleaser.
 version: 2
 project_name: notifyq
 

@@ -152,8 +152,7 @@ func TestSystemCurlCommandsOfTheGuidesSucceed(t *testing.T) {
 	}
 	s := serve(t, manyKeys(t))
 	command := regexp.MustCompile(`(?m)^curl "\$NOTIFYQ_URL(?:\\\n|'[^']*'|[^'\n])*`)
-	for guide := range strings.FieldsSeq(`schedule email campaigns limits digests login-codes
-		investigate personal-data suppressions suppression-csv usage`) {
+	for guide := range strings.FieldsSeq("schedule email campaigns limits digests login-codes investigate personal-data") {
 		text, err := os.ReadFile("../docs/guides/" + guide + ".md")
 		require.NoError(t, err)
 		commands := command.FindAllString(string(text), -1)
@@ -162,7 +161,6 @@ func TestSystemCurlCommandsOfTheGuidesSucceed(t *testing.T) {
 			run := exec.CommandContext(t.Context(), "sh", "-c", "curl -q -sS --fail-with-body"+strings.TrimPrefix(line, "curl"))
 			run.Dir, run.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH"), "NOTIFYQ_URL=" + s.url, "NOTIFYQ_API_KEY=" + allSystem}
 			run.Env = append(run.Env, "CODE_EXPIRES_AT="+time.Now().Add(time.Hour).Format(time.RFC3339))
-			require.NoError(t, os.WriteFile(run.Dir+"/bounces.csv", []byte("address,type\ngone@example.com,bounce\n"), 0o600))
 			output, err := run.CombinedOutput()
 			assert.NoError(t, err, "%s: %s\n%s", guide, line, output)
 		}

@@ -1,5 +1,5 @@
 // Command cldr prints the table of package internal/base/cldr. Its argument is a directory with Unicode's npm packages cldr-core,
-// cldr-dates-full and cldr-numbers-full. docs/development.md has the steps.
+// cldr-dates-full and cldr-numbers-full. docs/contributing/development.md has the steps.
 package main
 
 import (

@@ -7,11 +7,14 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq/internal/test/manual"
 )
 
 const (
@@ -139,17 +142,48 @@ func TestLinksResolve(t *testing.T) {
 func TestIndexListsEveryPage(t *testing.T) {
 	t.Parallel()
 	index := read(t, "docs/README.md")
-	for _, page := range paths(t, `^docs/([a-z]+|guides/.+|reference/.+)\.md$`) {
+	for _, page := range paths(t, `^docs/([a-z]+|(guides|reference|contributing)/.+)\.md$`) {
 		assert.True(t, strings.Contains(index, "("+strings.TrimPrefix(page, "docs/")+")"), "the index omits %s", page)
 	}
 }
 
-// Reference pages have no limit, so a guide that grows can move its thresholds there. Examples do not count.
-func TestGuidesAreShort(t *testing.T) {
+// A limit for each page would only multiply the pages. Words are counted as by wc -w, so examples count too.
+func TestManualFitsItsBudget(t *testing.T) {
 	t.Parallel()
-	for _, page := range paths(t, guides) {
-		assert.LessOrEqual(t, len(strings.Fields(prose(t, page))), 1500, "move details from %s to docs/reference", page)
+	words := 0
+	for _, page := range userPages(t) {
+		words += len(strings.Fields(manual.Handwritten(read(t, page))))
 	}
+	t.Logf("the manual has %d handwritten words", words)
+	assert.LessOrEqual(t, words, 55_000, "say each thing once, and move rare cases to doc comments")
+}
+
+func TestOnlyTheUpgradeGuideNamesReleases(t *testing.T) {
+	t.Parallel()
+	for _, release := range releases(t) {
+		version := regexp.MustCompile(`(^|[^\d.])` + regexp.QuoteMeta(release[1]) + `\b`)
+		for _, page := range userPages(t) {
+			if page != upgradeGuide {
+				assert.False(t, version.MatchString(prose(t, page)), "%s names %s", page, release[1])
+			}
+		}
+	}
+}
+
+// userPages returns the pages that are written for users, without those for contributors.
+func userPages(t *testing.T) []string {
+	t.Helper()
+	return slices.DeleteFunc(paths(t, `^(README|deploy/README|docs/.+)\.md$`), func(page string) bool {
+		return strings.HasPrefix(page, "docs/contributing/")
+	})
+}
+
+// releases returns each release's line, version, commit and schema version.
+func releases(t *testing.T) [][]string {
+	t.Helper()
+	found := regexp.MustCompile(`(?m)^([\d.]+) (\w+) (\d+)$`).FindAllStringSubmatch(read(t, "testdata/released/releases"), -1)
+	require.NotEmpty(t, found)
+	return found
 }
 
 func TestGuidesLeadWithAnExample(t *testing.T) {
@@ -163,9 +197,7 @@ func TestGuidesLeadWithAnExample(t *testing.T) {
 
 func TestOnlyTheUpgradeGuideMapsReleasesToCommits(t *testing.T) {
 	t.Parallel()
-	releases := regexp.MustCompile(`(?m)^([\d.]+) (\w+) (\d+)$`).FindAllStringSubmatch(read(t, "testdata/released/releases"), -1)
-	require.NotEmpty(t, releases)
-	for _, release := range releases {
+	for _, release := range releases(t) {
 		version, commit := release[1], release[2]
 		assert.True(t, strings.Contains(read(t, upgradeGuide), "| "+strings.Join(release[1:], " | ")+" |"), "the upgrade guide omits %s", version)
 		assert.True(t, strings.Contains(read(t, "CHANGELOG.md"), "\n## "+version+"\n"), "the changelog omits %s", version)

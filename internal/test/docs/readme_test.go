@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -34,13 +33,10 @@ func schedule() {
 
 func work() {
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
-		Client: client,
-		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
-			notifyq.ChannelEmail: {Provider: provider},
-		},
-		RateLimits: []notifyq.RateLimit{{Max: 5, Window: time.Hour, Reserve: 2}}, // per recipient; 2 are kept for HIGH jobs
+		Client:    client,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: provider}},
 	})
-	err = worker.Run(ctx) // runs until ctx is cancelled, then shuts down gracefully
+	err = worker.Run(ctx) // until ctx is cancelled
 	check(err)
 }
 

@@ -12,12 +12,12 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-func TestSystemRateLimitOfTheREADMELeavesRoomForALoginCode(t *testing.T) {
+func TestSystemRateLimitOfTheFirstGuideLeavesRoomForALoginCode(t *testing.T) {
 	t.Parallel()
-	readme, err := os.ReadFile("../../../README.md")
+	guide, err := os.ReadFile("../../../docs/guides/embed.md")
 	require.NoError(t, err)
-	found := regexp.MustCompile(`RateLimit\{\{Max: (\d+), Window: time\.Hour(?:, Reserve: (\d+))?\}\}`).FindStringSubmatch(string(readme))
-	require.NotNil(t, found, "the README's rate limit")
+	found := regexp.MustCompile(`RateLimit\{\{Max: (\d+), Window: time\.Hour(?:, Reserve: (\d+))?\}\}`).FindStringSubmatch(string(guide))
+	require.NotNil(t, found, "the guide's rate limit")
 	limit := notifyq.RateLimit{Window: time.Hour}
 	limit.Max, _ = strconv.Atoi(found[1])
 	limit.Reserve, _ = strconv.Atoi(found[2])

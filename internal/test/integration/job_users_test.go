@@ -22,7 +22,7 @@ func templatePayload(data string) []byte {
 	return []byte(`{"$notifyqTemplate":{"name":"welcome","data":{"body":` + data + `}}}`)
 }
 
-// queueFlags returns a queued job's on_ambiguous; see docs/reference/encodings.md.
+// queueFlags returns a queued job's on_ambiguous; see docs/contributing/encodings.md.
 func (b *bundle) queueFlags(id uuid.UUID) int {
 	return one[int](b, `select on_ambiguous from @notification_queue where id = $1`, id)
 }

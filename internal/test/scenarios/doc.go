@@ -21,5 +21,5 @@
 //	shrink_test.go         shortens a failing script
 //	coverage_test.go       counts the pairs of features that met in one request, and the situations with users
 //
-// See docs/development.md for the commands, and for how to add a feature.
+// See docs/contributing/development.md for the commands, and for how to add a feature.
 package scenarios
