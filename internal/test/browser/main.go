@@ -2,7 +2,7 @@
 //
 //	go run . -address 127.0.0.1:8055     serves it until Ctrl-C
 //	go run . -pictures DIR               writes a PNG of each page, light and dark, wide and narrow
-//	go run . -pictures ../../../docs/console -only home-light-1280,activity-dark-1280
+//	go run . -pictures ../../../docs/console -only home-light-1280,user-light-1280
 //	                                     writes the README's screenshots
 //
 // It starts its own PostgreSQL unless DATABASE_URL is set. The tests in this package drive the console in Chromium.
