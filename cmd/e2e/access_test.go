@@ -86,6 +86,9 @@ func TestSystemCommandLines(t *testing.T) {
 	for _, name := range []string{"notifyq-api", "notifyq-worker"} {
 		out, code := run(name, nil, "-help")
 		require.Zero(t, code)
+		require.Contains(t, out, "DATABASE_URL")
+		out, code = run(name, nil, "help", "settings")
+		require.Zero(t, code)
 		require.Contains(t, out, "JOB_VISIBILITY_TIMEOUT_SECONDS")
 		out, code = run(name, s.environ, "migrate", "status")
 		require.Zero(t, code, out)

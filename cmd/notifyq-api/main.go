@@ -1,5 +1,5 @@
 // Command notifyq-api serves the HTTP API. With -dev, it runs a complete system for local development. Run it with
-// -help to list its settings.
+// -help for usage, or with help settings to list its settings.
 package main
 
 import (

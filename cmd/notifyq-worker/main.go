@@ -1,5 +1,5 @@
 // Command notifyq-worker delivers notifications, publishes their events and runs maintenance tasks. Run it with -help
-// to list its settings.
+// for usage, or with help settings to list its settings.
 package main
 
 import (

@@ -6,12 +6,14 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/store"
@@ -102,7 +104,8 @@ func (p Process) keys(ctx context.Context, args []string) int {
 		_, _ = io.WriteString(p.Stdout, keysHelp)
 		return exitOK
 	default:
-		return p.misusedKeys("", errors.New("expected keys create, list, rotate, revoke or grant"))
+		hint := typo.Hint(what, slices.Sorted(maps.Keys(keyCommands))...)
+		return p.misusedKeys("", errors.New("expected keys create, list, rotate, revoke or grant"+hint))
 	}
 	a := &keyArgs{}
 	switch err := command.parse(a, args[1:]); {
@@ -128,7 +131,7 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	var names []string
 	for {
 		if err := flags.Parse(args); err != nil {
-			return err
+			return fmt.Errorf("%w%s", err, typo.FlagHint(flags, args))
 		}
 		if flags.NArg() == 0 {
 			break

@@ -13,6 +13,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/cmd/internal/typo"
 )
 
 // Exit codes.
@@ -65,7 +66,7 @@ func (p Process) main(ctx context.Context) int {
 		p.usage(p.Stdout)
 		return exitOK
 	case err != nil:
-		return p.misused(err.Error())
+		return p.misused(err.Error() + typo.FlagHint(flags, p.Args))
 	case *version:
 		_, _ = fmt.Fprintln(p.Stdout, p.name(), Version())
 		return exitOK
@@ -87,10 +88,26 @@ func (p Process) main(ctx context.Context) int {
 	case command == "help" && flags.NArg() == 1:
 		p.usage(p.Stdout)
 		return exitOK
+	case command == "help" && flags.NArg() == 2 && flags.Arg(1) == "settings":
+		settingsHelp(p.Stdout)
+		return exitOK
 	default:
-		return p.misused("unknown command: " + strings.Join(flags.Args(), " "))
+		return p.misused("unknown command: " + strings.Join(flags.Args(), " ") + p.commandHint(command, flags.Arg(1)))
 	}
 	return p.run(ctx, *dev)
+}
+
+// commandHint suggests a correction for the first two words of an unknown command.
+func (p Process) commandHint(command, next string) string {
+	switch {
+	case command == "help":
+		return typo.Hint(next, "settings")
+	case command == "migrate":
+		return typo.Hint(next, migrateActions...)
+	case p.Role == settings.RoleAPI:
+		return typo.Hint(command, "migrate", "healthcheck", "help", "keys")
+	}
+	return typo.Hint(command, "migrate", "healthcheck", "help", "send-test")
 }
 
 // misused prints a usage error and returns its exit code.

@@ -84,6 +84,43 @@ func TestCommandLines(t *testing.T) {
 	}
 }
 
+func TestHelpStartsWithTheCommonSettings(t *testing.T) {
+	t.Parallel()
+	for role, names := range map[settings.Role][]string{
+		settings.RoleAPI:    {"DATABASE_URL", "HOST", "PORT", "API_KEYS"},
+		settings.RoleWorker: {"DATABASE_URL", "PROVIDER", "SMTP_URL", "SMTP_FROM"},
+	} {
+		var out strings.Builder
+		require.Zero(t, Main(Process{Role: role, Args: []string{"-help"}, Stdout: &out}))
+		lines := strings.Split(out.String(), "\n")
+		require.Less(t, len(lines), 50)
+		screen := strings.Join(lines[:24], "\n")
+		for _, name := range names {
+			require.Contains(t, screen, "\n  "+name+" ")
+		}
+		require.Contains(t, screen, "migrate up")
+		require.Contains(t, screen, role.Binary()+" help settings")
+	}
+}
+
+func TestMisspelledCommandsAndFlagsGetASuggestion(t *testing.T) {
+	t.Parallel()
+	for role, lines := range map[settings.Role]map[string]string{
+		settings.RoleAPI: {
+			"migarte up": "migrate", "migrate stauts": "status", "-verison": "-version", "help setings": "settings",
+			"keys lst": "list", "keys create ann -tenat=canary": "-tenant", "migrate sql -onlin": "-online",
+		},
+		settings.RoleWorker: {"sendtest": "send-test", "send-test -provder canary": "-provider"},
+	} {
+		for line, meant := range lines {
+			var out strings.Builder
+			require.Equal(t, exitSettings, Main(Process{Role: role, Args: strings.Fields(line), Stdout: &out, Stderr: &out}), line)
+			require.Contains(t, out.String(), "; did you mean "+meant+"?\n", line)
+			require.NotContains(t, out.String(), "canary", line)
+		}
+	}
+}
+
 // -dev writes to the database in the environment, which may be meant for something else.
 func TestHelpExplainsHowDevUsesTheDatabase(t *testing.T) {
 	t.Parallel()
@@ -97,7 +134,7 @@ func TestHelpExplainsHowDevUsesTheDatabase(t *testing.T) {
 
 func TestHelpListsEachSettingOnceWithItsDefault(t *testing.T) {
 	t.Parallel()
-	out, _ := command(t, nil, "-help")
+	out, _ := command(t, nil, "help", "settings")
 	for name, fallback := range map[string]string{
 		"DATABASE_URL": "-", "DATABASE_READ_URL": "-", "DATABASE_SCHEMA": "notifyq", "DATABASE_POOL_MAX": "10", "DATABASE_HINTS": "auto", "HOST": "127.0.0.1", "PORT": "3000",
 		"LOG_LEVEL": "info", "API_KEYS": "-", "API_REQUIRE_REASON": "false", "WORKER_CONCURRENCY": "10", "WORKER_BATCH_SIZE": "-",

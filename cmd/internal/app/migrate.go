@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,16 +18,19 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/migrate"
 )
 
+var migrateActions = []string{"up", "status", "sql"}
+
 // migrate is the subcommand.
 func (p Process) migrate(ctx context.Context, what string) int {
 	if what != "up" && what != "status" {
-		return p.misused("unknown command: migrate " + what + "; expected up, status or sql")
+		return p.misused("unknown command: migrate " + what + cmp.Or(typo.Hint(what, migrateActions...), "; expected up, status or sql"))
 	}
 	s, ok := p.load(settings.Options{Only: settings.PartDatabase})
 	if !ok {
@@ -63,7 +67,8 @@ func (p Process) migrateSQL(args []string) int {
 	})
 	flags.BoolVar(&opts.Online, "online", false, "")
 	if flags.Parse(args) != nil || flags.NArg() > 0 {
-		return p.misused("migrate sql takes only -from N, where N is the version that migrate status shows, and -online")
+		return p.misused("migrate sql takes only -from N, where N is the version that migrate status shows, and -online" +
+			typo.FlagHint(flags, args))
 	}
 	s, ok := p.load(settings.Options{Only: settings.PartSchema})
 	if !ok {

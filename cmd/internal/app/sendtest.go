@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
 	"github.com/notifyq/notifyq/cmd/internal/settings"
+	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
@@ -48,7 +49,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 		_, _ = fmt.Fprint(p.Stdout, sendTestUsage)
 		return exitOK
 	case err != nil:
-		return p.misused(err.Error())
+		return p.misused(err.Error() + typo.FlagHint(flags, args))
 	}
 	if args = flags.Args(); len(args) == 2 {
 		args = []string{args[0], args[1], testPayload}

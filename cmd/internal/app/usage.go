@@ -14,7 +14,10 @@ func (p Process) usage(w io.Writer) {
 		what = "delivers notifications. Its HTTP server provides only /health, /livez, /readyz and /metrics"
 	}
 	name := p.name()
-	_, _ = fmt.Fprintf(w, "%s %s.\n\nUsage:\n", name, what)
+	_, _ = fmt.Fprintf(w, "%s %s.\n\n", name, what)
+	_, _ = fmt.Fprintf(w, "To start, set these environment variables, run %s migrate up, and then run %[1]s.\n", name)
+	settings.CommonHelp(w, p.Role)
+	_, _ = fmt.Fprintf(w, "For all settings: %s help settings\n\nUsage:\n", name)
 	line := func(call, meaning string) { _, _ = fmt.Fprintf(w, "  %-42s  %s\n", name+" "+call, meaning) }
 	line("", "run until SIGTERM or SIGINT; a second signal skips graceful shutdown")
 	if p.Dev != nil {
@@ -30,6 +33,7 @@ func (p Process) usage(w io.Writer) {
 		line("send-test CHANNEL RECIPIENT", "send one message without a database and print the response; see send-test -help")
 	}
 	line("healthcheck [path]", "check the process at HOST and PORT, for use in containers (default path: /livez)")
+	line("help settings", "list every setting with its default")
 	line("-version", "print the version")
 	line("-help", "print this help")
 	_, _ = fmt.Fprint(w, `
@@ -42,8 +46,18 @@ Exit codes:
 	if p.Role == settings.RoleAPI {
 		_, _ = fmt.Fprintln(w, "  3  API key not found")
 	}
-	_, _ = fmt.Fprint(w, `
-If the database is unavailable or has not been migrated, the process keeps running, /readyz returns 503, and work resumes
+	if p.Dev != nil {
+		_, _ = fmt.Fprint(w, `
+If DATABASE_URL is set, -dev uses that database instead of a temporary one: it migrates DATABASE_SCHEMA, delivers due
+jobs and keeps the data on exit. It refuses to start if the schema has unfinished work that -dev did not create. It also
+uses PROVIDER and WEBHOOK_URL if they are set.
+`)
+	}
+}
+
+// settingsHelp prints the text of help settings.
+func settingsHelp(w io.Writer) {
+	_, _ = fmt.Fprint(w, `If the database is unavailable or has not been migrated, the process keeps running, /readyz returns 503, and work resumes
 automatically. If the server rejects the credentials or the database does not exist, a worker exits, while the API keeps
 running and returns 503.
 
@@ -53,12 +67,5 @@ could interrupt a commit or a claim. While default_transaction_read_only is on, 
 Settings are read from environment variables. An empty variable counts as unset. Each is listed below with its default
 and the binary that reads it.
 `)
-	if p.Dev != nil {
-		_, _ = fmt.Fprint(w, `
-If DATABASE_URL is set, -dev uses that database instead of a temporary one: it migrates DATABASE_SCHEMA, delivers due
-jobs and keeps the data on exit. It refuses to start if the schema has unfinished work that -dev did not create. It also
-uses PROVIDER and WEBHOOK_URL if they are set.
-`)
-	}
 	settings.Help(w)
 }

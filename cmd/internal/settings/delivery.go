@@ -241,7 +241,7 @@ func (c *checker) checkDelivery() {
 	own := s.hasOwnProvider() || slices.ContainsFunc(s.Channels, func(ch notifyq.Channel) bool { return c.broken[channelSetting(ch)] })
 	if !own {
 		c.need(!c.o.Dev && c.whole("PROVIDER"), "PROVIDER",
-			"is required: use smtp, http, a vendor listed by -help, or mock (which delivers nothing)")
+			"is required: use smtp, http, a vendor that notifyq-worker help settings lists, or mock (which delivers nothing)")
 	}
 	served := 0
 	for _, channel := range s.Channels {

@@ -4,7 +4,45 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 )
+
+// common has the settings that are enough to start each binary. Their descriptions fit on one line.
+var common = map[Role][]struct{ name, meaning string }{
+	RoleAPI: {
+		{"DATABASE_URL", "PostgreSQL connection string (required)"},
+		{"HOST", "address to listen on; any but loopback needs an API key"},
+		{"PORT", "port to listen on"},
+		{"API_KEYS", "API keys, in addition to those from keys create"},
+		{"CHANNELS", "channels that the API accepts"},
+		{"PUBLIC_URL", "the API's public URL, for unsubscribe links"},
+		{"TEMPLATES_DIR", "directory of templates"},
+		{"USERS", "store users, preferences and inboxes"},
+	},
+	RoleWorker: {
+		{"DATABASE_URL", "PostgreSQL connection string (required)"},
+		{"PROVIDER", "smtp, http, mock or a vendor, such as ses (required)"},
+		{"SMTP_URL", "SMTP server and credentials, with PROVIDER=smtp"},
+		{"SMTP_FROM", "sender address, with PROVIDER=smtp"},
+		{"CHANNELS", "channels that the worker delivers"},
+		{"PORT", "port for health checks and metrics"},
+		{"PUBLIC_URL", "the same as for notifyq-api"},
+		{"TEMPLATES_DIR", "the same as for notifyq-api"},
+		{"USERS", "the same as for notifyq-api"},
+	},
+}
+
+// CommonHelp prints the settings that are enough to start the role's binary.
+func CommonHelp(w io.Writer, role Role) {
+	rows := table(&Settings{})
+	for _, c := range common[role] {
+		row := &rows[slices.IndexFunc(rows, func(s setting) bool { return s.name == c.name })]
+		if row.fallback != "" {
+			c.meaning += " (default " + row.fallback + ")"
+		}
+		_, _ = fmt.Fprintf(w, "  %-13s  %s\n", c.name, c.meaning)
+	}
+}
 
 // Help prints every environment variable with its default, the binary that reads it, its description and allowed values.
 func Help(w io.Writer) {

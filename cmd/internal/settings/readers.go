@@ -36,7 +36,7 @@ func (s *setting) reader() Role {
 	return groupReaders[s.group]
 }
 
-// readers names the reader in -help and the reference.
+// readers names the reader in the help and the reference.
 func (s *setting) readers() string {
 	if s.reader() == both {
 		return "both"

@@ -59,7 +59,7 @@ func (s setting) keptVerbatim() setting {
 	return s
 }
 
-// description returns the text for -help and the reference.
+// description returns the text for the help and the reference.
 func (s *setting) description() string {
 	if s.secret {
 		return s.meaning + "; or use " + s.name + fileSuffix

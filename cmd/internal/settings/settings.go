@@ -1,4 +1,4 @@
-// Package settings reads the binaries' configuration from environment variables. One table drives validation, the -help
+// Package settings reads the binaries' configuration from environment variables. One table drives validation, the help
 // output and the tables in docs/reference/settings.md.
 package settings
 

@@ -229,7 +229,7 @@ func webhookRows(s *Settings) []setting {
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
 			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(both),
 		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", whole(&s.TenantWebhookRetentionDays, 1, 3650),
-			"days for which tenants' published and parked deliveries can be listed and replayed"),
+			"days for which tenants' published and parked deliveries can be listed and resent"),
 		row("ENCRYPTION_KEYS", "", encryptionKeys(&s.EncryptionKeys),
 			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").keptSecret().readBy(both),
 	)

@@ -205,7 +205,7 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 		case strings.HasPrefix(name, "PROVIDER_"):
 			found = append(found, "unknown environment variable "+name+"; per-channel settings apply only to channels listed in CHANNELS")
 		case slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }):
-			found = append(found, "unknown environment variable "+name+"; -help lists the settings")
+			found = append(found, "unknown environment variable "+name+"; the command help settings lists them")
 		}
 	}
 	slices.Sort(found)

@@ -19,7 +19,7 @@ func TestMistypedNamesProduceWarnings(t *testing.T) {
 	require.Equal(t, []string{
 		"unknown environment variable DATABSE_POOL_MAX; did you mean DATABASE_POOL_MAX?",
 		"unknown environment variable SMTP_URI; did you mean SMTP_URL?",
-		"unknown environment variable WEBHOOK_RETRIES; -help lists the settings",
+		"unknown environment variable WEBHOOK_RETRIES; the command help settings lists them",
 		"unknown environment variable WORKER_CONCURENCY; did you mean WORKER_CONCURRENCY?",
 		"unknown environment variable database_url; did you mean DATABASE_URL?",
 	}, s.Warnings)

@@ -33,7 +33,7 @@ const (
 	chat = notifyq.Channel("CHAT") // must be added to CHANNELS
 )
 
-// All is every vendor, in the order of -help. To add one, add an entry.
+// All is every vendor, in the order of the help. To add one, add an entry.
 func All() []Vendor { return slices.Concat(mails(), texts(), pushes(), chats()) }
 
 func mails() []Vendor {

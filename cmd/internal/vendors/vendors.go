@@ -1,4 +1,4 @@
-// Package vendors lists the vendors that PROVIDER accepts. The entries of All drive validation, -help and the
+// Package vendors lists the vendors that PROVIDER accepts. The entries of All drive validation, the help and the
 // settings reference.
 package vendors
 
@@ -46,7 +46,7 @@ type Env struct {
 type Setting struct {
 	Name    string
 	Meaning string
-	// Example is shown by -help. Unless Sample is set, it must be valid, because it is used to validate the other
+	// Example is shown in the help. Unless Sample is set, it must be valid, because it is used to validate the other
 	// settings.
 	Example string
 	// Sample generates a valid value that cannot be shown, such as a private key. It should cache its result.
