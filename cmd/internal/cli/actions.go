@@ -17,6 +17,7 @@ func sendNowCommand() command {
 		name: "send-now", args: "ID…", summary: "make scheduled or retrying jobs due immediately",
 		more:    "Channel pauses, open circuits and rate limits still apply.",
 		example: `notifyq send-now 01890000-0000-7000-8000-000000000001 -reason "customer is waiting"`,
+		access:  "the scope operate",
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
@@ -103,6 +104,7 @@ func cancelCommand() command {
 		more: "Pass job IDs, or filters to cancel in bulk. A bulk cancellation counts the jobs first, and spares jobs created after\n" +
 			"the count. Cancelled jobs cannot be redriven.",
 		example: "notifyq cancel -channel EMAIL -tenant shop -since 30m -dry-run",
+		access:  "the scope operate",
 		prepare: func(flags *flag.FlagSet) run {
 			var r cancelRequest
 			r.bind(flags)
@@ -225,6 +227,7 @@ func eraseCommand() command {
 			"With -user instead of an address, it erases that user's jobs, whatever their recipients. To erase a stored user's\n" +
 			"contacts and inbox too, run notifyq users erase instead.",
 		example: "notifyq erase ann@example.com -dry-run",
+		access:  "the scope operate",
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.Erase
 			flags.StringVar(&r.Tenant, "tenant", "", "erase only the jobs of this `tenant`; by default, of all that the key can access, but a user has no tenant")

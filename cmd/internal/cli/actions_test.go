@@ -78,7 +78,8 @@ func TestANoticesKeyIdentifiesItsJobs(t *testing.T) {
 		schedule(fmt.Sprint("launch-reminder/notice:x/", i))
 	}
 	require.Contains(t, l.ok(t, "explain", "launch"), id)
-	require.Contains(t, l.ok(t, "explain", "launch-reminder"), "more than 49 matching jobs")
+	require.Contains(t, l.ok(t, "explain", "launch-reminder"), "The notice launch-reminder has 60 jobs.")
+	require.Regexp(t, `50 matching jobs that were read, and there may be more. Earlier jobs: 49 PENDING\n`, l.ok(t, "show", "launch-reminder"))
 }
 
 func TestSupportCaseFromSearchToErasure(t *testing.T) {

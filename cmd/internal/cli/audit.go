@@ -16,6 +16,7 @@ func auditCommand() command {
 		name: "audit", summary: "list the audit log, newest first",
 		more:    "Entries must match every filter. A tenant's key sees only its own entries, without actors and reasons.",
 		example: "notifyq audit -tenant acme -action reveal",
+		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
 			for _, name := range []string{"tenant", "action", "actor"} {

@@ -23,10 +23,11 @@ func bounceCommand() command {
 	return command{
 		name: "bounce", summary: "record a bounce or complaint email from standard input",
 		more: "The input is one raw DSN or ARF message. Other mail is skipped.\n" +
-			"Use the API's REPORTS_SMTP_TOKEN in place of an API key.\n" +
+			"" +
 			"The exit code is 65 if the input is not an email message. After any other error\n" +
 			"it is 75, so that a mail server keeps the message and retries.",
 		example: "notifyq bounce < bounce.eml",
+		access:  "the API's REPORTS_SMTP_TOKEN takes its place",
 		prepare: func(*flag.FlagSet) run { return (*session).bounce },
 		ended: func(s *session, err error) int {
 			switch s.ended("notifyq bounce", err); {

@@ -19,8 +19,9 @@ func checkCommand() command {
 		name: "check", summary: "run a health check for Nagios-compatible monitoring",
 		more: "Exit codes: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. An unavailable database is CRITICAL. A usage error, a rejected\n" +
 			"API key, an unreachable API or an incomplete check is UNKNOWN. Performance data follows the |: lag in seconds and due\n" +
-			"jobs per channel.",
+			"jobs per channel. -failures applies to the problem jobs_failed, and channel_failing is reported regardless.",
 		example: "notifyq check -warning 2m -critical 15m -paused critical",
+		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			l := thresholds{levels: map[string]level{}}
 			flags.DurationVar(&l.warning, "warning", time.Minute, "report WARNING when a job has been due for this `duration`")

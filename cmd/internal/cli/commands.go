@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"strings"
+	"unicode"
 )
 
 // command is a subcommand.
@@ -13,7 +14,8 @@ type command struct {
 	summary    string // one line
 	more       string // shown in the command's -help
 	example    string
-	local      bool // it does not use the API
+	access     string // what the API key needs
+	local      bool   // it does not use the API
 	prepare    func(*flag.FlagSet) run
 	// ended, if set, replaces the default error reporting and returns the exit code.
 	ended func(*session, error) int
@@ -21,15 +23,40 @@ type command struct {
 
 type run func(s *session, ctx context.Context, args []string) error
 
-func commands() []command {
-	return []command{
-		statusCommand(), explainCommand(), showCommand(), listCommand(), failuresCommand(), deliverabilityCommand(), tailCommand(),
-		cancelCommand(), sendNowCommand(), revealCommand(), eraseCommand(), purgeCommand(), groupCommand(),
-		usersCommand(), tenantsCommand(), auditCommand(), replayCommand(),
-		redriveCommand(), redrivesCommand(), pauseCommand(), resumeCommand(), enableCommand(), workersCommand(), checkCommand(),
-		sendCommand(), historyCommand(), eventsCommand(), webhooksCommand(), bounceCommand(), usageCommand(), policiesCommand(), limitsCommand(), sendersCommand(), suppressionsCommand(),
-		budgetsCommand(), templatesCommand(),
+// actions returns the words that may follow the command's name. args has them in lower case.
+func (c *command) actions() []string {
+	return strings.FieldsFunc(c.args, func(r rune) bool { return !unicode.IsLower(r) })
+}
+
+// task is a group of commands in the help and the reference.
+type task struct {
+	title    string
+	commands []command
+}
+
+func tasks() []task {
+	return []task{
+		{"Investigate", []command{
+			statusCommand(), explainCommand(), showCommand(), historyCommand(), listCommand(), failuresCommand(), tailCommand(),
+			deliverabilityCommand(), workersCommand(),
+		}},
+		{"Send and control jobs", []command{
+			sendCommand(), sendNowCommand(), cancelCommand(), redriveCommand(), redrivesCommand(), groupCommand(), pauseCommand(),
+			resumeCommand(),
+		}},
+		{"Users and personal data", []command{usersCommand(), revealCommand(), eraseCommand(), auditCommand()}},
+		{"Limits and rules", []command{policiesCommand(), budgetsCommand(), suppressionsCommand()}},
+		{"Tenants", []command{tenantsCommand(), usageCommand(), limitsCommand(), sendersCommand(), purgeCommand()}},
+		{"Events and webhooks", []command{webhooksCommand(), eventsCommand(), enableCommand()}},
+		{"Set up and restore", []command{templatesCommand(), checkCommand(), bounceCommand(), replayCommand()}},
 	}
+}
+
+func commands() (all []command) {
+	for _, t := range tasks() {
+		all = append(all, t.commands...)
+	}
+	return all
 }
 
 // overview prints the top-level help.
@@ -37,12 +64,16 @@ func (s *session) overview() {
 	s.println("notifyq inspects and manages a notification queue through its HTTP API.")
 	s.println("")
 	s.println("Usage: notifyq COMMAND [flags]")
-	s.println("")
-	var names []string
+	width := 0
 	for _, c := range commands() {
-		names = append(names, c.name, c.summary)
+		width = max(width, len(c.name))
 	}
-	s.facts(names...)
+	for _, t := range tasks() {
+		s.print("\n" + t.title + ":\n")
+		for _, c := range t.commands {
+			s.println(fmt.Sprintf("  %-*s  %s", width, c.name, c.summary))
+		}
+	}
 	s.print(`
 To find out why a notification did not arrive:
   notifyq explain ann@example.com
@@ -50,6 +81,7 @@ To find out why a notification did not arrive:
 Terms:
   FAILED           the provider permanently rejected the job, or the job expired
   DEAD_LETTERED    the job ran out of retries, or its outcome is unknown
+  IN_DIGEST        the job is sent as part of a digest; its stored status is CANCELLED
   redrive          requeue failed or dead-lettered jobs
   idempotency key  your application's unique key for a notification, such as order-17
   endpoint         a webhook endpoint that receives an event when a job finishes
@@ -76,11 +108,12 @@ Exit codes:
 // help prints the help for one command.
 func (s *session) help(c *command, flags *flag.FlagSet) {
 	s.println(strings.TrimSpace("Usage: notifyq "+c.name+" "+c.args) + " [flags]")
-	s.print("\n" + sentenceOf(c.summary) + "\n")
+	s.print("\n" + upper(c.summary) + ".\n")
 	if c.more != "" {
 		s.print(c.more + "\n")
 	}
-	s.print("\nExample:\n  " + c.example + "\n\nFlags:\n")
+	s.print("\nAPI key: " + c.access + ".\n")
+	s.print("\nExample:\n  " + c.example + "\n")
 	var names []string
 	flags.VisitAll(func(f *flag.Flag) {
 		value, usage := flag.UnquoteUsage(f)
@@ -89,10 +122,11 @@ func (s *session) help(c *command, flags *flag.FlagSet) {
 		}
 		names = append(names, strings.TrimSpace("-"+f.Name+" "+value), usage)
 	})
-	s.facts(names...)
+	if names != nil {
+		s.print("\nFlags:\n")
+		s.facts(names...)
+	}
 }
-
-func sentenceOf(summary string) string { return strings.ToUpper(summary[:1]) + summary[1:] + "." }
 
 // print writes text without escaping it. Use it only for constants.
 func (s *screen) print(text string) { _, _ = fmt.Fprint(s.out, text) }

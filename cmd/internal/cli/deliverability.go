@@ -17,6 +17,7 @@ func deliverabilityCommand() command {
 		name: "deliverability", summary: "count delivered, bounced and complained jobs",
 		more:    "The rates are hard bounces and complaints per sent job. Without -group, -since or -until, it counts the last 7 days.",
 		example: "notifyq deliverability -tenant acme -by group",
+		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
 			for name, help := range map[string]string{

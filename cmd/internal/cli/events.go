@@ -16,6 +16,7 @@ func eventsCommand() command {
 		more: "Without arguments, lists the first 50 parked events. redrive takes event IDs, filters or -all. For the events of a\n" +
 			"disabled endpoint, use notifyq enable instead.",
 		example: `notifyq events redrive -endpoint default -per-second 20 -yes -reason "endpoint fixed"`,
+		access:  "access to all tenants with the scope read, or operate to redrive",
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.RetryEvents
 			flags.StringVar(&r.Endpoint, "endpoint", "", "filter by webhook endpoint `name`")

@@ -21,10 +21,17 @@ import (
 func explainCommand() command {
 	return command{
 		name: "explain", args: "ID|ADDRESS|KEY", summary: "explain why a notification has not arrived",
-		more: "Takes a job ID, recipient, user, idempotency key or provider ID; quote it if it contains spaces. If several jobs match, the\n" +
-			"latest is used. The first line shows the main cause, followed by any other causes and the job's details.\n" +
-			"For a stored user, it shows the latest notices with each channel's outcome instead. That needs the users scope.",
+		more: "Takes a job ID, any spelling of a recipient, a user, an idempotency key or a provider ID. Quote it if it contains spaces.\n" +
+			"The first line shows the main cause, followed by any other causes and the job's details. If several jobs match, the latest\n" +
+			"is explained, and up to 100 are counted by channel and outcome.\n" +
+			"\n" +
+			"For a notice's key, it counts the notice's jobs by channel and outcome. -o json explains one of them.\n" +
+			"\n" +
+			"For a stored user, it shows the latest notices with each channel's outcome. The JSON then also has the member profile. If no\n" +
+			"job matches, it has no member job, and the exit code is 3. Otherwise, if several tenants have the user's ID, the exit code\n" +
+			"is 2 until you select one with -tenant.",
 		example: "notifyq explain ann@example.com",
+		access:  "the scope read, and users to show a stored user",
 		prepare: func(flags *flag.FlagSet) run {
 			tenant := bindTenantChoice(flags)
 			return func(s *session, ctx context.Context, args []string) error { return s.explain(ctx, args, tenant) }
@@ -39,6 +46,9 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 	f, noJob := s.findIn(ctx, args, *tenant)
 	if noJob != nil && codeOf(noJob) != exitNotFound {
 		return noJob
+	}
+	if f.notice != "" && len(f.others) > 0 && !s.json {
+		return s.explainNotice(ctx, &f)
 	}
 	users, err := s.usersOf(ctx, &f)
 	if len(users) > 1 && (f.job == nil || users[0].ID == f.given && f.job.IdempotencyKey != f.given) {
@@ -81,7 +91,7 @@ func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err e
 	if users, err = s.matchUsers(ctx, f.given, &f.tenant); f.job == nil {
 		return users, err
 	}
-	for _, j := range append([]job{*f.job}, f.others...) {
+	for _, j := range f.jobs() {
 		if u := (userKey{j.Tenant, string(j.User)}); u.ID == f.given && !slices.Contains(users, u) {
 			users = append(users, u)
 		}
@@ -102,7 +112,7 @@ func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) 
 	if !s.json {
 		s.printProfile(p)
 		if f.job != nil {
-			jobs := append([]job{*f.job}, f.others...)
+			jobs := f.jobs()
 			if i := slices.IndexFunc(jobs, func(j job) bool { return string(j.User) != p.User.ID || j.Tenant != p.User.Tenant }); i >= 0 {
 				s.println("")
 				s.println("Jobs without this user also match. The latest is " + jobs[i].shownStatus() + ": notifyq explain " + jobs[i].ID)
@@ -143,7 +153,16 @@ func (s *session) explainJob(ctx context.Context, f *found) error {
 	}
 	s.println("")
 	s.jobFacts(&job{Job: e.Job})
-	s.others(f)
+	if len(f.others) == 0 {
+		return nil
+	}
+	rows, err := s.summarize(ctx, f.jobs())
+	if err != nil {
+		return err
+	}
+	s.println("")
+	s.println(f.position() + f.listing())
+	s.printSummary(rows, "")
 	return nil
 }
 
@@ -234,6 +253,31 @@ func lower(sentence string) string {
 	return string(unicode.ToLower(r)) + sentence[size:]
 }
 
+func upper(sentence string) string {
+	r, size := utf8.DecodeRuneInString(sentence)
+	return string(unicode.ToUpper(r)) + sentence[size:]
+}
+
+// position says how many jobs matched the search.
+func (f *found) position() string {
+	total := number(len(f.others) + 1)
+	if f.more {
+		return "This is the latest of the " + total + " matching jobs that were read, and there may be more"
+	}
+	return "This is the latest of " + total + " matching jobs"
+}
+
+// listing returns a further sentence with the command that lists the matches, or "".
+func (f *found) listing() string {
+	if f.notice != "" && f.more { // list would stop at maxByPrefix too
+		return ""
+	}
+	if value, ok := shellQuote(f.given); ok {
+		return ". To list them: notifyq list -search " + value
+	}
+	return ""
+}
+
 // others summarizes the other jobs that matched the search.
 func (s *session) others(f *found) {
 	if len(f.others) == 0 {
@@ -241,24 +285,16 @@ func (s *session) others(f *found) {
 	}
 	byStatus := map[string]int{}
 	for i := range f.others {
-		byStatus[outcome(&f.others[i].Job)]++
+		byStatus[f.others[i].shownStatus()]++
 	}
 	var parts []string
 	for status, n := range byStatus {
 		parts = append(parts, number(n)+" "+status)
 	}
 	slices.Sort(parts)
-	total := number(len(f.others) + 1)
-	if f.more {
-		total = "more than " + total
-	}
-	line := "This is the latest of " + total + " matching jobs. Earlier jobs: " + strings.Join(parts, ", ")
-	if value, ok := shellQuote(f.given); ok {
-		line += ". To list them: notifyq list -search " + value
-	}
 	s.println("")
-	s.println(line)
-	if i := slices.IndexFunc(f.others, func(j job) bool { return j.Status != "SENT" }); i >= 0 && f.job.Status == "SENT" {
+	s.println(f.position() + ". Earlier jobs: " + strings.Join(parts, ", ") + f.listing())
+	if i := slices.IndexFunc(f.others, func(j job) bool { return j.Status != "SENT" && j.DigestID == "" }); i >= 0 && f.job.Status == "SENT" {
 		s.println("Latest unsent job: notifyq explain " + f.others[i].ID)
 	}
 }

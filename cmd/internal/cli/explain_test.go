@@ -118,7 +118,8 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 		api.then("POST /notifications/search", page(aJob(jobID, "PENDING"), aJob(otherID, "SENT"), aJob(otherID, "SENT")))
 		got := api.run(t, "explain", given)
 		require.Equal(t, "PENDING: it is due.", got.first(), got.err)
-		require.Contains(t, got.out, "This is the latest of 3 matching jobs. Earlier jobs: 2 SENT. To list them: notifyq list -search ann@example.com")
+		require.Contains(t, got.out, "This is the latest of 3 matching jobs. To list them: notifyq list -search ann@example.com")
+		require.Regexp(t, `SMS +SENT +2\nSMS +PENDING +1 +Waiting for a worker\n`, got.out)
 		require.Contains(t, api.requests()[0], `"query":"ann@example.com"`)
 	}
 
@@ -126,7 +127,10 @@ func TestExplainFindsJobByRecipientOrKey(t *testing.T) {
 		t.Parallel()
 		api := explained(t, aJob(jobID, "SENT"), `{"code":"sent","text":"It was accepted."}`)
 		api.then("POST /notifications/search", page(aJob(jobID, "SENT"), aJob(otherID, "PENDING")))
-		require.Contains(t, api.run(t, "explain", "ann@example.com").out, "Latest unsent job: notifyq explain "+otherID+"\n")
+		api.waits(otherID, aJob(otherID, "PENDING"), "quiet_hours")
+		require.Regexp(t, `Quiet hours\n\nTo see one job:\n  SMS PENDING  notifyq explain `+otherID+"\n", api.run(t, "explain", "ann@example.com").out)
+		api.then("GET /notifications/"+jobID+"/attempts", `{"items":[]}`)
+		require.Contains(t, api.run(t, "show", "ann@example.com").out, "Latest unsent job: notifyq explain "+otherID+"\n")
 	})
 	t.Run("a key that looks like an id", func(t *testing.T) {
 		t.Parallel()

@@ -19,6 +19,7 @@ func groupCommand() command {
 			"With a key for all tenants, list covers every tenant. The other actions cover only the default tenant,\n" +
 			"unless you pass -tenant or -all-tenants.",
 		example: "notifyq group show news-12",
+		access:  "the scope read, or operate for changes",
 		prepare: func(flags *flag.FlagSet) run {
 			tenant := flags.String("tenant", "", "the group's `tenant`, if the API key has access to all tenants")
 			all := flags.Bool("all-tenants", false, "address the group in every tenant; requires a key for all tenants")
@@ -134,12 +135,13 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 		line += " It also has " + count(p.InboxItems, "scheduled inbox item") + "."
 	}
 	s.println(line)
-	cancelled := strconv.Itoa(p.Cancelled)
+	digested := ""
 	if p.Digested > 0 {
-		cancelled += fmt.Sprintf(", including %d combined into digests", p.Digested)
+		digested = strconv.Itoa(p.Digested)
 	}
 	s.facts("Pending", strconv.Itoa(p.Pending), "Processing", strconv.Itoa(p.Processing), "Sent", strconv.Itoa(p.Sent),
-		"Failed", strconv.Itoa(p.Failed), "Dead-lettered", strconv.Itoa(p.DeadLettered), "Cancelled", cancelled)
+		"Failed", strconv.Itoa(p.Failed), "Dead-lettered", strconv.Itoa(p.DeadLettered),
+		"In digests", digested, "Cancelled", strconv.Itoa(p.Cancelled-p.Digested))
 	return nil
 }
 

@@ -70,5 +70,5 @@ func TestGroupCommandsReachAllTenants(t *testing.T) {
 func TestGroupShowsDigestedJobs(t *testing.T) {
 	t.Parallel()
 	api := newFake(t, map[string]string{"GET /groups/news": `{"total":6,"sent":1,"cancelled":5,"digested":4}`})
-	require.Contains(t, api.run(t, "group", "show", "news").out, "5, including 4 combined into digests")
+	require.Regexp(t, `In digests +4\n +Cancelled +1\n`, api.run(t, "group", "show", "news").out)
 }

@@ -17,6 +17,7 @@ func listCommand() command {
 		name: "list", summary: "list jobs, newest first",
 		more:    "Jobs must match every filter. -key cannot be combined with other filters.",
 		example: "notifyq list -status DEAD_LETTERED -limit 20",
+		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			var f filter
 			flags.StringVar(&f.Recipient, "recipient", "", "filter by recipient `address`, in any spelling")
@@ -155,6 +156,7 @@ func tailCommand() command {
 		more: "Prints the latest ten jobs, then polls for more. Each poll reads jobs by creation time, newest first, so a job that\n" +
 			"finishes late can be missed if 200 or more newer jobs have the same status.",
 		example: "notifyq tail -status FAILED,DEAD_LETTERED,SENT",
+		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			statuses := flags.String("status", "FAILED,DEAD_LETTERED", "comma-separated final `statuses` to follow")
 			channel := flags.String("channel", "", "filter by `channel`")

@@ -5,6 +5,7 @@ import (
 	"os"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -77,20 +78,101 @@ func consoleSurface(t *testing.T) surface {
 	return names
 }
 
+// operations has the names of each operation in Go, HTTP, the CLI and the console. Commas separate several names.
+var operations = [][4]string{
+	{"Health", "GET /status", "status, check", "/"},
+	{"List", "GET /notifications, POST /notifications/search", "list, tail", "/activity, /find"},
+	{"Get, Attempts", "GET /notifications/{id}, GET /notifications/{id}/attempts", "show", "/jobs/{id}"},
+	{"Explain", "GET /notifications/{id}/explain", "explain", "/jobs/{id}"},
+	{"Operations, JobEvents, Reports", "GET /notifications/{id}/history", "history", "/jobs/{id}"},
+	{"AuditLog", "GET /audit-log", "audit", "/audit"},
+	{"Tenants", "GET /tenants", "tenants", "/tenants"},
+	{"Reveal", "POST /notifications/{id}/reveal", "reveal", "/jobs/{id}/reveal"},
+	{"SendNow", "POST /notifications/{id}/send-now", "send-now", "/jobs/{id}/send-now"},
+	{"Cancel", "POST /notifications/{id}/cancel, DELETE /notifications/{id}", "cancel", "/jobs/{id}/cancel"},
+	{"CancelMany", "POST /notifications/cancel", "cancel -channel", "/activity/cancel"},
+	{"ListGroups", "GET /groups", "group list", "/groups"},
+	{"Group.Progress", "GET /groups/{group}", "group", "/groups"},
+	{"Group.Pause", "POST /groups/{group}/pause", "group pause", "/groups/pause"},
+	{"Group.Resume", "POST /groups/{group}/resume", "group resume", "/groups/resume"},
+	{"Group.Cancel", "POST /groups/{group}/cancel", "group cancel", "/groups/cancel"},
+	{"Group.InAllTenants", "POST /groups/{group}/pause", "group pause -all-tenants", "/groups"},
+	{"Policies.List", "GET /policies", "policies", "/policies"},
+	{"Limits.List, Limits.Get", "GET /limits, GET /tenants/{tenant}/limits", "limits", "/tenants"},
+	{"Limits.Set", "PUT /tenants/{tenant}/limits, DELETE /tenants/{tenant}/limits", "limits set", "/tenants/limits"},
+	{"Limits.Update", "PATCH /tenants/{tenant}/limits", "limits pause, limits resume", "/tenants/pause, /tenants/resume"},
+	{"Suppressions.List", "GET /suppressions, POST /suppressions/search", "suppressions, suppressions list", "/suppressions"},
+	{"Suppressions.Add", "POST /suppressions", "suppressions add", "/suppressions/new"},
+	{"Suppressions.Remove", "DELETE /suppressions/{id}, POST /suppressions/remove", "suppressions remove", "/suppressions/{id}/remove"},
+	{"Erase", "POST /recipients/erase", "erase", "/erase, /jobs/{id}/erase"},
+	{"users.Client.List", "GET /users, POST /users/search", "users, users list", "/users"},
+	{"users.Client.Explain", "GET /users/{user}/explain", "users show", "/users/{ref}, /users/{ref}/reveal"},
+	{"users.Client.Export", "POST /users/{user}/export", "users export", "/users/{ref}/export"},
+	{"users.Client.Erase", "POST /users/{user}/erase", "users erase", "/users/{ref}/erase"},
+	{"Failures", "GET /failures", "failures", "/failures"},
+	{"Redrive", "POST /notifications/{id}/retry", "redrive", "/jobs/{id}/redrive"},
+	{"StartRedrive, RedriveMany", "POST /redrives, POST /notifications/retry", "redrive -status", "/redrives/new"},
+	{"Redrives, GetRedrive", "GET /redrives, GET /redrives/{id}", "redrives", "/redrives"},
+	{"PauseRedrive", "POST /redrives/{id}/pause", "redrives pause", "/redrives/{id}/pause"},
+	{"ResumeRedrive", "POST /redrives/{id}/resume", "redrives resume", "/redrives/{id}/resume"},
+	{"CancelRedrive", "POST /redrives/{id}/cancel", "redrives cancel", "/redrives/{id}/cancel"},
+	{"ChannelStates, Holds", "GET /channels, GET /holds", "status", "/channels"},
+	{"PauseChannel", "POST /channels/{channel}/pause", "pause", "/channels/{channel}/pause"},
+	{"ResumeChannel", "POST /channels/{channel}/resume", "resume", "/channels/{channel}/resume"},
+	{"Workers", "GET /workers", "workers", "/channels"},
+	{"Endpoints", "GET /webhook-endpoints", "webhooks", "/receivers"},
+	{"EnableEndpoint", "POST /webhook-endpoints/{name}/enable", "enable", "/receivers/enable"},
+	{"WebhookEndpoints.List", "GET /webhook-endpoints", "webhooks -all", "/webhooks"},
+	{"WebhookEndpoints.Create", "POST /webhook-endpoints", "webhooks create", "/webhooks"},
+	{"WebhookEndpoints.Get", "GET /webhook-endpoints/{name}", "webhooks show", "/webhooks/{name}"},
+	{"WebhookEndpoints.Update", "PATCH /webhook-endpoints/{name}", "webhooks update", "/webhooks/{name}"},
+	{"WebhookEndpoints.Delete", "DELETE /webhook-endpoints/{name}", "webhooks delete", "/webhooks/{name}/delete"},
+	{"WebhookEndpoints.Enable", "POST /webhook-endpoints/{name}/enable", "webhooks enable", "/webhooks/{name}/enable"},
+	{"WebhookEndpoints.Disable", "POST /webhook-endpoints/{name}/disable", "webhooks disable", "/webhooks/{name}/disable"},
+	{"WebhookEndpoints.RotateSecret", "POST /webhook-endpoints/{name}/rotate-secret", "webhooks rotate", "/webhooks/{name}/rotate"},
+	{"WebhookEndpoints.SendTest", "POST /webhook-endpoints/{name}/test", "webhooks test", "/webhooks/{name}/test"},
+	{"WebhookEndpoints.Deliveries", "GET /webhook-endpoints/{name}/deliveries", "webhooks deliveries", "/webhooks/{name}"},
+	{"WebhookEndpoints.Replay", "POST /webhook-endpoints/{name}/replay", "webhooks replay", "/webhooks/{name}/replay"},
+	{"ListParked", "GET /events/parked", "events", "/receivers/events"},
+	{"RedriveEvent", "POST /events/{id}/retry", "events redrive", "/receivers/events/{id}/resend"},
+	{"RedriveEvents", "POST /events/retry", "events redrive -all", "/receivers/events/resend"},
+}
+
+// exceptions are the operations that some interface lacks on purpose. docs/reference/cli.md tells users about them.
+var exceptions = [][4]string{
+	{"Schedule", "POST /notifications, POST /notifications/batch", "send", ""},
+	{"CancelTx, CancelSQLTx, CancelByKeyTx, CancelByKeySQLTx, PublishTx", "", "", ""},
+	{"CancelByKey", "POST /notifications/cancel-by-key", "cancel -key", ""},
+	{"Policies.Update", "PATCH /policies/{category}", "policies update", ""},
+	{"Deliverability", "GET /deliverability", "deliverability", ""}, // the console has the counts on other pages
+	{"Usage", "GET /usage", "usage", ""},
+	{"SetBudget, DeleteBudget", "PUT /channels/{channel}/budget, DELETE /channels/{channel}/budget", "budgets", ""},
+	{"RecordReports", "", "bounce", ""}, // the routes for reports are not part of the API
+	{"Limits.Defaults, Limits.UpdateDefaults", "GET /limits/defaults, PUT /limits/defaults, PATCH /limits/defaults, DELETE /limits/defaults", "limits set -defaults", ""},
+	{"PurgeTenant, GetPurge", "POST /tenants/{tenant}/purge, GET /tenants/{tenant}/purge", "purge", ""},
+	{"Replay", "POST /replay", "replay", ""},
+	{"Outcomes", "", "", "/"},
+	{"TenantKeys", "POST /tenants/{tenant}/keys", "", ""},
+	{"TenantSenders", "PUT /tenants/{tenant}/senders", "senders", ""},
+	{"", "", "templates", ""}, // Go has templates.Set.Check
+}
+
 func TestEveryOperationExistsInEveryInterface(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/reference/operations.md")
-	require.NoError(t, err)
-	rows := regexp.MustCompile(`(?m)^\| .*`).FindAllString(string(page), -1)[1:]
 	for column, names := range []surface{goSurface(), httpSurface(t), cliSurface(), consoleSurface(t)} {
-		for _, row := range rows {
-			for name := range strings.SplitSeq(strings.Split(row, "|")[column+2], ",") {
-				_, exists := names[strings.Trim(name, " `")]
-				assert.True(t, exists, "%q does not exist: %s", name, row)
+		listed := map[string]bool{}
+		for i, row := range slices.Concat(operations, exceptions) {
+			if row[column] == "" && i >= len(operations) {
+				continue
+			}
+			for name := range strings.SplitSeq(row[column], ", ") {
+				_, exists := names[name]
+				assert.True(t, exists, "%q does not exist: %q", name, row)
+				listed[name] = true
 			}
 		}
 		for name, required := range names {
-			assert.True(t, !required || strings.Contains(string(page), "`"+name+"`"), "operations.md lacks %s", name)
+			assert.True(t, !required || listed[name], "add %s to operations or exceptions", name)
 		}
 	}
 }

@@ -23,6 +23,7 @@ func policiesCommand() command {
 			`  {"limits": [{"max": 2, "windowSeconds": 86400}], "unsubscribe": true, "expireAfterSeconds": 172800,` + "\n" +
 			`   "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`,
 		example: "notifyq policies show marketing -tenant acme",
+		access:  "the scope read, or operate for changes",
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			tenant := flags.String("tenant", "", "use this `tenant`'s override instead of the default")

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/notifyq/notifyq/cmd/internal/typo"
 	"github.com/notifyq/notifyq/internal/base/buildinfo"
 )
 
@@ -83,7 +84,11 @@ func (p Program) main(ctx context.Context) int {
 	all := commands()
 	i := slices.IndexFunc(all, func(c command) bool { return c.name == args[0] })
 	if i < 0 {
-		return s.ended("notifyq", usageError("unknown command: %s", args[0]))
+		names := []string{"help"}
+		for _, c := range all {
+			names = append(names, c.name)
+		}
+		return s.ended("notifyq", usageError("unknown command: %s%s", args[0], typo.Hint(args[0], names...)))
 	}
 	return s.do(ctx, &all[i], args[1:])
 }
@@ -97,6 +102,11 @@ func (s *session) do(ctx context.Context, c *command, args []string) int {
 	if errors.Is(err, flag.ErrHelp) {
 		s.help(c, flags)
 		return exitDone
+	}
+	if err == nil && len(args) > 0 {
+		if hint := typo.Hint(args[0], c.actions()...); hint != "" { // the command itself refuses other words
+			err = usageError("unknown action%s", hint)
+		}
 	}
 	if err == nil {
 		err = s.connect(c.local)
@@ -123,7 +133,7 @@ func parse(flags *flag.FlagSet, args []string, interspersed bool) (others []stri
 			if errors.Is(err, flag.ErrHelp) {
 				return nil, err
 			}
-			return nil, usageError("%s", err)
+			return nil, usageError("%s%s", err, typo.FlagHint(flags, args))
 		}
 		if flags.NArg() == 0 || !interspersed {
 			return append(append(others, flags.Args()...), literal...), nil

@@ -131,20 +131,6 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 	}
 }
 
-func TestReferenceListsEveryCommandAndFlag(t *testing.T) {
-	t.Parallel()
-	page, err := os.ReadFile("../../../docs/reference/cli.md")
-	require.NoError(t, err)
-	_, table, _ := strings.Cut(string(page), "| Command | Description | Scope |")
-	table, _, _ = strings.Cut(table, "\n\n")
-	for _, c := range commands() {
-		require.True(t, strings.Contains(table, "`"+c.name+"`"), "docs/reference/cli.md lacks %s", c.name)
-		flagsOf(&c).VisitAll(func(f *flag.Flag) {
-			require.True(t, strings.Contains(string(page), "`-"+f.Name+"`"), "docs/reference/cli.md lacks %s -%s", c.name, f.Name)
-		})
-	}
-}
-
 func flagsOf(c *command) *flag.FlagSet {
 	flags := flag.NewFlagSet(c.name, flag.ContinueOnError)
 	c.prepare(flags)

@@ -19,6 +19,7 @@ func redriveCommand() command {
 		more: "Pass job IDs, or filters for a bulk redrive. A bulk redrive counts the jobs first and then runs on the server, even\n" +
 			"if this command exits; see notifyq redrives. Expired and erased jobs are skipped.",
 		example: `notifyq redrive -status DEAD_LETTERED -since 2h -per-second 20 -dry-run`,
+		access:  "the scope operate, and read for a bulk redrive",
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.StartRedrive
 			flags.StringVar(&r.Status, "status", "", "filter by `status`: DEAD_LETTERED (the default) or FAILED")
@@ -134,6 +135,7 @@ func redrivesCommand() command {
 		more: "A bulk redrive requeues jobs at a set rate. Workers then deliver them, and some may fail again. follow only shows\n" +
 			"progress: Ctrl-C leaves the redrive running. Use cancel to stop it.",
 		example: "notifyq redrives",
+		access:  "the scope read, or operate for changes",
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
@@ -275,6 +277,7 @@ func failuresCommand() command {
 		name: "failures", summary: "group recent failures by error, most frequent first",
 		more:    "The counts cover only the most recent failed and dead-lettered jobs.",
 		example: "notifyq failures",
+		access:  "the scope read",
 		prepare: func(*flag.FlagSet) run { return (*session).failures },
 	}
 }

@@ -27,6 +27,8 @@ func replayCommand() command {
 		more: "Run it before workers start. Pass all files of events at once, or - for standard\n" +
 			"input. The command is safe to repeat.",
 		example: "notifyq replay - -vendor-log -yes -reason INC-123 < mail.log",
+		access: "the scope operate, and access to all tenants. Events about stored users also need the scope users.\n" +
+			"Purges, and events about a tenant's stored users, also need the scope tenants",
 		prepare: func(flags *flag.FlagSet) run {
 			vendorLog := flags.Bool("vendor-log", false, "the files are a vendor's log of sent messages")
 			reason := flags.String("reason", "", "`text` for the audit log")

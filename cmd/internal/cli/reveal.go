@@ -16,8 +16,9 @@ import (
 func revealCommand() command {
 	return command{
 		name: "reveal", args: "ID", summary: "show a job's payload or rendered message",
-		more:    "The API key needs the reveal or operate scope. The access is recorded in the audit log.",
+		more:    "The access is recorded in the audit log. With -message, notes go to standard error.",
 		example: `notifyq reveal 01890000-0000-7000-8000-000000000001 -reason "support ticket 4711"`,
+		access:  "the scope reveal or operate",
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			message := flags.Bool("message", false, "print the rendered message instead of the stored payload")

@@ -42,7 +42,7 @@ var filterFlags = []string{"channel", "tenant", "user", "group", "category", "no
 // bind registers the filters that list and cancel share.
 func (f *filter) bind(flags *flag.FlagSet) {
 	flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
-	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`; by default, all that the key can access, but a user, a group or a key to cancel has no tenant")
+	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`; the default is all, but the empty tenant for -user, -group and cancel -key")
 	flags.StringVar(&f.User, "user", "", "filter by one of the tenant's users, by `ID`")
 	flags.StringVar(&f.Group, "group", "", "filter by one of the tenant's groups, by `name`")
 	flags.StringVar(&f.Category, "category", "", "filter by `category`")
@@ -112,10 +112,14 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 type found struct {
 	job    *job
 	given  string // the search term
+	notice string // the notice's key, if the matches are its jobs
 	tenant tenantChoice
 	others []job
-	more   bool // others is incomplete
+	more   bool // others may be incomplete
 }
+
+// jobs returns all matches, newest first.
+func (f *found) jobs() []job { return append([]job{*f.job}, f.others...) }
 
 const (
 	maxOthers   = 100 // limits how many matches are counted
@@ -164,9 +168,7 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 	var jobs []job
 	f.job = nil
-	by.Tenant = f.tenant.name
-	by.NoTenant = f.tenant.given && f.tenant.name == ""
-	f.more, err = s.search(ctx, by, maxOthers, func(j *job) bool {
+	f.more, err = s.search(ctx, f.tenant.narrow(by), maxOthers, func(j *job) bool {
 		jobs = append(jobs, *j)
 		return strings.Trim(string(j.ProviderID), "<>") != strings.Trim(f.given, "<>") // older matches would take a long scan
 	})
@@ -183,9 +185,8 @@ func (s *session) findNotice(ctx context.Context, f *found) error {
 	if err := s.findBy(ctx, f, filter{Query: prefix}); f.job == nil || err != nil {
 		return err
 	}
-	if f.given = prefix; len(f.others)+1 == maxByPrefix { // there may be more
-		f.others, f.more = f.others[:len(f.others)-1], true
-	}
+	f.notice, f.given = f.given, prefix
+	f.more = len(f.others)+1 == maxByPrefix
 	return nil
 }
 

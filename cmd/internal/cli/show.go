@@ -17,8 +17,10 @@ import (
 func showCommand() command {
 	return command{
 		name: "show", args: "ID|ADDRESS|KEY", summary: "show a job and its attempts",
-		more:    "If several jobs match, the latest is shown. With -o json, the job object includes an attempts array.",
+		more: "It finds the job as explain does. If several jobs match, the latest is shown.\n" +
+			"With -o json, the job object includes an attempts array.",
 		example: "notifyq show ann@example.com",
+		access:  "the scope read",
 		prepare: func(*flag.FlagSet) run { return (*session).show },
 	}
 }
@@ -139,6 +141,7 @@ func historyCommand() command {
 		name: "history", args: "ID|ADDRESS|KEY", summary: "show a job's audit log, events and reports",
 		more:    "If several jobs match, the latest is shown.",
 		example: "notifyq history ann@example.com",
+		access:  "the scope read",
 		prepare: func(*flag.FlagSet) run { return (*session).history },
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -19,8 +20,10 @@ import (
 func statusCommand() command {
 	return command{
 		name: "status", summary: "show current problems, most severe first",
-		more:    "With a key that is limited to one tenant, the report covers that tenant's jobs.",
+		more: "It also shows the channels, and the bounces and complaints among the jobs of the last 24 hours. With a key that is limited\n" +
+			"to one tenant, the report covers that tenant's jobs. The exit code is 0 even if there are problems.",
 		example: "notifyq status",
+		access:  "the scope read",
 		prepare: func(*flag.FlagSet) run { return (*session).status },
 	}
 }
@@ -44,6 +47,7 @@ type details struct {
 	redrives items[redrive]
 	holds    api.Holds
 	counts   *metrics
+	reports  api.Deliverability
 }
 
 func (s *session) status(ctx context.Context, args []string) (err error) {
@@ -96,6 +100,8 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
 	raw.Workers, raw.Holds, raw.Redrives = load("/workers", &d.workers), load("/holds", &d.holds), load("/redrives", &d.redrives)
 	if s.json {
 		raw.Failures, raw.Endpoints = load("/failures", &struct{}{}), load("/webhook-endpoints", &struct{}{})
+	} else {
+		d.reports = s.recentReports(ctx)
 	}
 	if d.tenant {
 		return d
@@ -119,6 +125,7 @@ func (s *session) printStatus(h *health, d *details) {
 			s.println("Events: " + number(w.Pending) + " pending, " + number(w.GivenUp) + " parked")
 		}
 	}
+	s.printReports(&d.reports)
 	s.printDraining(d.workers.Items)
 	if len(h.Channels) > 0 {
 		s.println("")
@@ -128,6 +135,42 @@ func (s *session) printStatus(h *health, d *details) {
 		s.println("")
 		s.holdTable(d.holds.Items)
 	}
+}
+
+// recentReports reads only one page, because each can take a second.
+func (s *session) recentReports(ctx context.Context) (page api.Deliverability) {
+	since := s.now().Add(-24 * time.Hour).UTC().Format(time.RFC3339)
+	_, err := s.get(ctx, "/deliverability"+queryOf("since", since), &page)
+	if err != nil && !hasStatus(err, http.StatusForbidden) && !hasStatus(err, http.StatusNotFound) {
+		s.warn("Could not load /deliverability: " + err.Error())
+	}
+	return page
+}
+
+// printReports prints a line for each channel with bounces or complaints. Their jobs count as SENT.
+func (s *session) printReports(page *api.Deliverability) {
+	sums := map[string]api.DeliverabilityCounts{}
+	for i := range page.Items {
+		c := &page.Items[i]
+		sum := sums[c.Channel]
+		sum.Add(c)
+		sums[c.Channel] = sum
+	}
+	maps.DeleteFunc(sums, func(_ string, c api.DeliverabilityCounts) bool { return c.Bounced+c.Complained == 0 })
+	if len(sums) == 0 {
+		return
+	}
+	s.println("")
+	for _, channel := range slices.Sorted(maps.Keys(sums)) {
+		c := sums[channel]
+		s.println(channel + " in the last 24 h: " + count(c.Bounced, "bounce") + " and " + count(c.Complained, "complaint") +
+			" among " + count(c.Sent, "sent job") + ".")
+	}
+	advice := "For details"
+	if page.NextCursor != "" {
+		advice = "Only the newest jobs were counted. For all"
+	}
+	s.println(advice + ": notifyq deliverability -since 24h")
 }
 
 // printDraining lists the workers that are shutting down gracefully.
@@ -321,6 +364,7 @@ func workersCommand() command {
 		more: "A worker is running, draining or offline. It is removed after a graceful shutdown; an offline worker stays listed for\n" +
 			"a day. OPEN CIRCUITS lists the channels whose provider is failing and receives only probes.",
 		example: "notifyq workers",
+		access:  "the scope read, and access to all tenants",
 		prepare: func(*flag.FlagSet) run { return (*session).workers },
 	}
 }

@@ -133,3 +133,17 @@ func TestExplainShowsTheErrorBehindAHold(t *testing.T) {
 	require.Equal(t, `PENDING: the circuit is open. Last error: "451". Delivery resumes when a probe succeeds. See also: notifyq explain `+otherID,
 		api.run(t, "explain", jobID).first())
 }
+
+func TestStatusShowsBouncesAndComplaints(t *testing.T) {
+	t.Parallel()
+	const counts = `"items":[{"tenant":"a","channel":"EMAIL","sent":100,"bounced":4,"hardBounced":3},{"channel":"SMS","sent":9},
+		{"tenant":"b","channel":"EMAIL","sent":24,"bounced":2,"hardBounced":2,"complained":1}]`
+	for response, want := range map[string]string{
+		`{` + counts + `}`:                       "\nEMAIL in the last 24 h: 6 bounces and 1 complaint among 124 sent jobs.\nFor details: notifyq deliverability -since 24h\n",
+		`{` + counts + `,"nextCursor":"c"}`:      "\nEMAIL in the last 24 h: 6 bounces and 1 complaint among 124 sent jobs.\nOnly the newest jobs were counted. For all: notifyq deliverability -since 24h\n",
+		`{"items":[{"channel":"SMS","sent":9}]}`: "",
+	} {
+		api := newFake(t, map[string]string{"GET /status": healthy, "GET /deliverability": response})
+		require.Equal(t, "OK: no problems found.\n"+want, api.run(t, "status").out)
+	}
+}

@@ -38,7 +38,7 @@ type suppressionRequest struct {
 
 func (r *suppressionRequest) bind(flags *flag.FlagSet) {
 	flags.StringVar(&r.Channel, "channel", "", "the `channel`; required by add")
-	flags.StringVar(&r.Tenant, "tenant", "", "only this `tenant`; without it, add and import cover only jobs without a tenant, and other actions cover all tenants")
+	flags.StringVar(&r.Tenant, "tenant", "", "only this `tenant`; without it, add and import use the empty tenant, and other actions cover all tenants")
 	flags.BoolVar(&r.AllTenants, "all-tenants", false, "add the entry for every tenant")
 	flags.StringVar(&r.Category, "category", "", "only this `category`")
 	flags.StringVar(&r.Type, "type", "", "the `type`: bounce, invalid, complaint, unsubscribe, stop or manual")
@@ -56,6 +56,7 @@ func suppressionsCommand() command {
 		more: "remove needs an address, or -since and -type to undo a wave of false bounces.\n" +
 			"import reads CSV from a file or -, and the flags supply missing values. export writes CSV to a file or standard output.",
 		example: "notifyq suppressions list ann@example.com",
+		access:  "the scope read, or operate for changes",
 		prepare: func(flags *flag.FlagSet) run {
 			var r suppressionRequest
 			r.bind(flags)

@@ -19,9 +19,28 @@ import (
 func templatesCommand() command {
 	return command{
 		name: "templates", args: "check [DIR]", summary: "render every template with its sample.json and report faults", local: true,
-		more: "It needs no API and no database. DIR defaults to TEMPLATES_DIR.\n" +
-			"Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the server.\nThe exit code is 1 if there is an error.",
+		more: "It needs no API and no database. DIR defaults to TEMPLATES_DIR. Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the\n" +
+			"server. Each file is rendered with the sample.json in its directory: with and without an unsubscribe link, and as a digest.\n" +
+			"In the branches that the sample does not select, only calls, fields and layouts are checked.\n" +
+			"\n" +
+			"An ERROR makes the exit code 1. These are errors:\n" +
+			"  - a directory that does not load or has no templates, or a broken sample\n" +
+			"  - a missing variable, or anything else that scheduling would refuse\n" +
+			"  - a call that can never work, such as money \"EURO\"\n" +
+			"  - an email, SMS or push payload that every built-in provider would refuse\n" +
+			"  - an action that an editor has encoded, such as %7B%7B.Data.url%7D%7D\n" +
+			"WARN marks these findings:\n" +
+			"  - an unused file\n" +
+			"  - a wrong date layout such as DD.MM.YYYY, with the one that was meant\n" +
+			"  - a variable that only conditions read and that the sample lacks; give it a value, or null\n" +
+			"  - a shortened message, a link whose scheme is not allowed, or HTML that Gmail would clip\n" +
+			"  - an SMS of several segments that is in UCS-2 only because of symbols or emoji\n" +
+			"  - a digest that needs words which the catalogue lacks in the file's language\n" +
+			"INFO shows the segments and encoding of an SMS, a missing sample, and a file that always prints .UnsubscribeURL.\n" +
+			"\n" +
+			"-o json prints each finding with the members file, severity and message.",
 		example: "notifyq templates check -strict",
+		access:  "none",
 		prepare: func(flags *flag.FlagSet) run {
 			strict := flags.Bool("strict", false, "also exit with 1 if there is a warning")
 			return func(s *session, _ context.Context, args []string) error {

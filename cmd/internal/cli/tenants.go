@@ -23,9 +23,10 @@ import (
 func limitsCommand() command {
 	return command{
 		name: "limits", args: "[show|set|pause|resume|delete TENANT]", summary: "list or change tenants' limits, or pause a tenant",
-		more: "set changes only the given limits, and 0 removes one with its reserve. delete removes all limits, including a pause. " +
+		more: "set changes only the given limits, and 0 removes one with its reserve. delete removes all limits, including a pause.\n" +
 			"A tenant gets the default for each limit that it does not set. Listed and shown limits include the defaults.",
 		example: "notifyq limits set acme -rate 50 -daily EMAIL=10000 -reason upgrade",
+		access:  "the scope read. Changes need the scope operate, and access to all tenants",
 		prepare: func(flags *flag.FlagSet) run {
 			change, reason := bindLimits(flags), bindReason(flags)
 			defaults := flags.Bool("defaults", false, "show, set or delete the default limits, instead of one tenant's")
@@ -288,6 +289,7 @@ func usageCommand() command {
 		name: "usage", summary: "show sent jobs by day, tenant and channel",
 		more:    "Days are in UTC. Without -month, -from or -to, it shows the current month.",
 		example: "notifyq usage -tenant acme -month 2026-01",
+		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
 			for name, help := range map[string]string{
@@ -347,6 +349,7 @@ func tenantsCommand() command {
 		name: "tenants", summary: "list active tenants with their backlogs, usage and quotas",
 		more:    "A tenant is active if it has a stored job, its own limits or usage this month. Days and months are in UTC.",
 		example: "notifyq tenants -tenant acme",
+		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
 			flags.Func("tenant", "show only this `tenant`", func(value string) error { query.Set("tenant", value); return nil })
@@ -409,8 +412,9 @@ func purgeCommand() command {
 	return command{
 		name: "purge", args: "TENANT", summary: "permanently delete a tenant's data",
 		more: "Revokes the tenant's keys and stops its jobs. Workers then delete everything except usage, the audit log and hashes of\n" +
-			"opt-outs. The command exits with 5 while the purge is running. It needs the tenants scope.",
+			"opt-outs. The command exits with 5 while the purge is running.",
 		example: "notifyq purge acme -yes -wait -reason \"Contract ended\"",
+		access:  "the scope tenants",
 		prepare: func(flags *flag.FlagSet) run {
 			show := flags.Bool("show", false, "show the latest purge instead of starting one")
 			follow := flags.Bool("wait", false, "wait until the purge has finished")

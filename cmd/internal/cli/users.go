@@ -23,10 +23,10 @@ import (
 func usersCommand() command {
 	return command{
 		name: "users", args: "list|show|export|erase [ID|ADDRESS]", summary: "list, show, export or erase stored users",
-		more: "The API key needs the scopes read and users. export also needs reveal, and erase needs operate. A key for all tenants\n" +
-			"needs the scope tenants for the users of a tenant. export writes JSON to standard output.\n" +
+		more: "A key for all tenants needs the scope tenants for the users of a tenant. export writes JSON to standard output.\n" +
 			"export and erase take only an ID. With a key for all tenants, they need -tenant for the user of a tenant.",
 		example: "notifyq users list -tenant acme",
+		access:  "the scopes read and users. export also needs reveal, and erase needs operate",
 		prepare: func(flags *flag.FlagSet) run {
 			tenant, reason := bindTenantChoice(flags), bindReason(flags)
 			limit := flags.Int("limit", 0, "maximum `number` of users to list (default 50), or of notices to show (default 10)")
@@ -71,6 +71,12 @@ func bindTenantChoice(flags *flag.FlagSet) *tenantChoice {
 }
 
 func (t *tenantChoice) excludes(tenant string) bool { return t.given && t.name != tenant }
+
+func (t *tenantChoice) narrow(f filter) filter {
+	f.Tenant = t.name
+	f.NoTenant = t.given && t.name == ""
+	return f
+}
 
 // userKey names a user.
 type userKey struct{ Tenant, ID string }

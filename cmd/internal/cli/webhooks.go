@@ -17,10 +17,11 @@ import (
 
 func webhooksCommand() command {
 	return command{
-		name: "webhooks", args: "[create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
+		name: "webhooks", args: "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
 		summary: "list webhook endpoints, or manage a tenant's endpoint",
-		more:    "create and rotate print the signing secret, which cannot be retrieved later.",
+		more:    "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries.",
 		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
+		access:  "the scope operate",
 		prepare: func(flags *flag.FlagSet) run {
 			c := &webhookCall{reason: bindReason(flags), query: url.Values{}}
 			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")
@@ -285,11 +286,11 @@ func (c *webhookCall) replay(ctx context.Context) error {
 		_, err := c.post(ctx, c.path("/replay"), body, &step)
 		switch total += step.Replayed; {
 		case err != nil && total > 0:
-			return &failure{exitRemain, strings.TrimSuffix(err.Error(), ".") + ". " + count(total, "event") + " replayed so far"}
+			return &failure{exitRemain, strings.TrimSuffix(err.Error(), ".") + ". " + count(total, "event") + " queued to be resent so far"}
 		case err != nil:
 			return err
 		case step.NextCursor == "":
-			return c.result(json.RawMessage(`{"replayed":`+strconv.Itoa(total)+`}`), nil, count(total, "event")+" queued for replay.")
+			return c.result(json.RawMessage(`{"replayed":`+strconv.Itoa(total)+`}`), nil, count(total, "event")+" queued to be resent.")
 		}
 		body["cursor"] = string(step.NextCursor)
 	}
@@ -300,6 +301,7 @@ func enableCommand() command {
 		name: "enable", args: "ENDPOINT", summary: "enable a webhook endpoint and redrive the events that it missed",
 		more:    "Make sure that the endpoint has recovered first. notifyq status lists disabled endpoints.",
 		example: `notifyq enable default -reason "endpoint fixed"`,
+		access:  "the scope operate",
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			perSecond := flags.Float64("per-second", 0, "maximum `number` of events to redrive per second; 0 means no limit")

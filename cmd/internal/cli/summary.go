@@ -1,0 +1,266 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/errorkind"
+	"github.com/notifyq/notifyq/internal/wire/api"
+)
+
+const (
+	maxScanned  = 5000 // jobs that are read from one period, in search of a notice's jobs
+	maxLookups  = 100  // requests for the reasons of one channel's jobs
+	maxExamples = 5
+)
+
+// explainNotice summarizes the jobs of a notice.
+func (s *session) explainNotice(ctx context.Context, f *found) error {
+	jobs, complete, err := s.noticeJobs(ctx, f)
+	if err != nil {
+		return err
+	}
+	rows, err := s.summarize(ctx, jobs)
+	if err != nil {
+		return err
+	}
+	users, tenants := map[userKey]bool{}, map[string]bool{}
+	for i := range jobs {
+		j := &jobs[i]
+		tenants[j.Tenant] = true
+		if j.User != "" {
+			users[userKey{j.Tenant, string(j.User)}] = true
+		}
+	}
+	size := count(len(jobs), "job")
+	if !complete {
+		size = "at least " + size
+	}
+	if len(users) > 0 {
+		size += " for " + count(len(users), "user")
+	}
+	if len(tenants) > 1 {
+		size += " in " + count(len(tenants), "tenant")
+	}
+	s.println("The notice " + f.notice + " has " + size + ".")
+	if !complete {
+		s.println("The counts may be too low, because there were too many jobs to search. -tenant narrows the search.")
+	}
+	s.printSummary(rows, f.job.ID)
+	s.println("Inbox items and skipped channels have no job, and are not counted. To see them for one user: notifyq explain USER")
+	return nil
+}
+
+// noticeJobs returns a notice's jobs with their fallbacks, and whether those are all.
+//
+// The API finds only the first maxByPrefix jobs by their key. The others are picked from the jobs of the surrounding periods.
+func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complete bool, err error) {
+	jobs, complete = f.jobs(), true
+	known, others := map[string]bool{}, map[string]job{}
+	for i := range jobs {
+		known[jobs[i].ID] = true
+	}
+	for _, period := range f.noticePeriods() {
+		more, err := s.search(ctx, f.tenant.narrow(period), maxScanned, func(j *job) bool {
+			switch {
+			case known[j.ID]:
+			case strings.HasPrefix(j.IdempotencyKey, f.given):
+				known[j.ID] = true
+				jobs = append(jobs, *j)
+			case j.FallbackFor != "":
+				others[j.ID] = *j
+			}
+			return true
+		})
+		if err != nil {
+			return nil, false, err
+		}
+		complete = complete && !more
+	}
+	for i := 0; i < len(jobs); i++ { // the list grows
+		id := string(jobs[i].FallbackID)
+		if id == "" || known[id] {
+			continue
+		}
+		fallback, scanned := others[id]
+		if !scanned {
+			if _, err := s.get(ctx, "/notifications/"+id, &fallback); hasStatus(err, http.StatusNotFound) {
+				continue // retention has deleted it
+			} else if err != nil {
+				return nil, false, err
+			}
+		}
+		known[id] = true
+		jobs = append(jobs, fallback)
+	}
+	return jobs, complete, nil
+}
+
+// noticePeriods returns the periods in which a notice's remaining jobs can have been created. The likeliest one is separate,
+// so that newer jobs cannot use up its limit.
+func (f *found) noticePeriods() []filter {
+	if !f.more {
+		return nil
+	}
+	jobs := f.jobs()
+	text := func(t time.Time) api.TimeText { return api.TimeText(t.UTC().Format(time.RFC3339)) }
+	start := text(jobs[len(jobs)-1].CreatedAt.Add(-time.Minute))
+	end := text(jobs[0].CreatedAt.Add(time.Minute))
+	periods := []filter{{Since: start, Until: end}, {Since: end}}
+	// Keys sort by creation time, so the API has returned the oldest jobs. Those of a scheduled notice can sort by due time.
+	if slices.ContainsFunc(jobs, func(j job) bool { return j.Digest == nil && j.ScheduledAt.Sub(j.CreatedAt.Time) > time.Minute }) {
+		periods = append(periods, filter{Until: start})
+	}
+	return periods
+}
+
+// summaryKey holds what the jobs of a summary's row share.
+type summaryKey struct {
+	channel, outcome, reason string
+	digest                   string // the outcome of the digest that the jobs have joined
+}
+
+type summaryRow struct {
+	summaryKey
+	jobs    int
+	example string // a job's ID
+}
+
+// outcomeOrder runs from the best outcome to the worst.
+var outcomeOrder = []string{
+	"SENT", "IN_DIGEST", "CANCELLED", "PROCESSING", "PENDING", "SENT (complained)", "SENT (dropped)", "SENT (bounced)", "DEAD_LETTERED", "FAILED",
+}
+
+func (k summaryKey) severity() int { return slices.Index(outcomeOrder, cmp.Or(k.digest, k.outcome)) }
+
+func (k summaryKey) needsAttention() bool {
+	return k.severity() > slices.Index(outcomeOrder, "CANCELLED")
+}
+
+// summarize counts jobs by channel, outcome and reason.
+func (s *session) summarize(ctx context.Context, jobs []job) ([]summaryRow, error) {
+	rows, lookups := map[summaryKey]summaryRow{}, map[string]int{}
+	for i := range jobs {
+		j := &jobs[i]
+		key := summaryKey{channel: j.Channel, outcome: j.shownStatus(), reason: j.ending()}
+		if j.FallbackFor != "" {
+			key.channel += " fallback"
+		}
+		if j.DigestID != "" || j.Status == "PENDING" || j.Status == "PROCESSING" {
+			key.reason = "Not looked up, because there are too many"
+			if lookups[key.channel]++; lookups[key.channel] <= maxLookups {
+				if err := s.lookUp(ctx, j, &key); hasStatus(err, http.StatusNotFound) {
+					key.reason = "No longer stored"
+				} else if err != nil {
+					return nil, err
+				}
+			}
+		}
+		rows[key] = summaryRow{key, rows[key].jobs + 1, cmp.Or(rows[key].example, j.ID)}
+	}
+	return slices.SortedFunc(maps.Values(rows), func(a, b summaryRow) int {
+		return cmp.Or(cmp.Compare(a.channel, b.channel), a.severity()-b.severity(), b.jobs-a.jobs,
+			cmp.Compare(a.outcome, b.outcome), cmp.Compare(a.reason, b.reason))
+	}), nil
+}
+
+// ending says why a job failed or was cancelled, in words that similar jobs share.
+func (j *job) ending() string {
+	switch {
+	case j.Status != "FAILED" && j.Status != "DEAD_LETTERED":
+		return j.cancellation()
+	case j.Reason == "expired":
+		return "Expired"
+	}
+	return cmp.Or(errorkind.Of(string(j.LastError)), string(j.Reason))
+}
+
+// lookUp asks the API why a job waits, or what became of its digest.
+func (s *session) lookUp(ctx context.Context, j *job, key *summaryKey) error {
+	if j.DigestID != "" {
+		var digest job
+		_, err := s.get(ctx, "/notifications/"+string(j.DigestID), &digest)
+		key.digest = digest.shownStatus()
+		key.reason = "Its digest is " + key.digest
+		return err
+	}
+	var e api.Explanation
+	if _, err := s.get(ctx, "/notifications/"+j.ID+"/explain", &e); err != nil {
+		return err
+	}
+	latest := &job{Job: e.Job} // it may have finished since the search
+	key.outcome, key.reason = latest.shownStatus(), latest.ending()
+	if latest.endedAt().IsZero() && len(e.Causes) > 0 {
+		key.reason = waitReason(&e)
+	}
+	return nil
+}
+
+// waitReasons names the causes whose code does not read well.
+var waitReasons = map[string]string{
+	"awaiting_report":     "Waiting for a delivery report",
+	"behind_others":       "Waiting for a worker",
+	"cancelling":          "Being cancelled",
+	"category_limit":      "Category limit reached",
+	"channel_budget":      "Channel budget used",
+	"digest_window":       "Waiting for its digest",
+	"fallback":            "Waiting for its primary job",
+	"next":                "Waiting for a worker",
+	"no_known_worker":     "No worker for this channel",
+	"not_due":             "Not due yet",
+	"provider_left_alone": "Provider failing",
+	"rate_limited":        "Recipient rate limit reached",
+	"retry":               "Waiting for a retry",
+	"tenant_quota":        "Tenant quota used",
+	"tenant_rate":         "Tenant rate limit reached",
+	"unrendered":          "Waiting for its template",
+	"unresolved":          "Waiting for the user's address",
+}
+
+// waitReason prefers an obstacle, such as a used budget, to the job's due time.
+func waitReason(e *api.Explanation) string {
+	i := slices.IndexFunc(e.Causes, func(c api.Cause) bool { return c.Code != "not_due" && c.Code != "retry" })
+	code := e.Causes[max(i, 0)].Code
+	reason := cmp.Or(waitReasons[code], upper(strings.ReplaceAll(code, "_", " ")))
+	if code == "retry" && e.Job.LastError != "" {
+		reason += ": " + errorkind.Of(string(e.Job.LastError))
+	}
+	return reason
+}
+
+// printSummary prints the rows, and then commands that explain a job with each bad outcome. If there is none, the command
+// explains the job with the ID otherwise, unless that is empty.
+func (s *session) printSummary(rows []summaryRow, otherwise string) {
+	cells := make([][]string, len(rows))
+	for i, r := range rows {
+		cells[i] = []string{r.channel, r.outcome, number(r.jobs), r.reason}
+	}
+	s.println("")
+	s.table([]column{{name: "CHANNEL"}, {name: "OUTCOME"}, {name: "JOBS"}, {name: "REASON", minWidth: 20}}, cells)
+
+	slices.SortStableFunc(rows, func(a, b summaryRow) int { return b.severity() - a.severity() })
+	var examples []string
+	for _, r := range rows {
+		label := r.channel + " " + r.outcome
+		if r.digest != "" {
+			label = r.channel + " digest " + r.digest
+		}
+		if r.needsAttention() && !slices.Contains(examples, label) && len(examples)/2 < maxExamples {
+			examples = append(examples, label, "notifyq explain "+r.example)
+		}
+	}
+	switch {
+	case examples != nil:
+		s.println("")
+		s.println("To see one job:")
+		s.facts(examples...)
+	case otherwise != "":
+		s.println("")
+		s.println("To see one job: notifyq explain " + otherwise)
+	}
+}
