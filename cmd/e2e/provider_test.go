@@ -191,7 +191,18 @@ func receiverIsUnavailable(t *testing.T) {
 	receiver := newReceiver(t)
 	s := assemble(t, 1, append(receiver.settings(), "BASE_RETRY_DELAY_MS=200", "MAX_RETRY_DELAY_MS=400")...)
 	receiver.fail(http.StatusServiceUnavailable)
-	s.sends(s.as(shop).mails(5)...)
+	// The circuit opens only when three events fail. An event that is alone for longer uses its attempts, as it should.
+	answer := receiver.hold()
+	ids := s.as(shop).mails(5)
+	s.sends(ids...)
+	until(t, "three events have arrived", func() bool {
+		arrived := 0
+		for _, id := range ids {
+			arrived += len(receiver.of(id))
+		}
+		return arrived >= 3
+	})
+	answer()
 	time.AfterFunc(4*time.Second, func() { receiver.fail(0) })
 	until(t, "nothing waits for it any more", func() bool {
 		return s.logged("event.published", "")+s.logged("event.parked", "") == 5

@@ -217,11 +217,14 @@ func TestSystemReadOnlyDefaultIsRespected(t *testing.T) {
 func TestSystemListenerSurvivesIdleSessionTimeout(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	short := b.through(b.newPool(with("idle_session_timeout", "3s")))
+	short := b.through(b.newPool(with("idle_session_timeout", "3s", "application_name", b.Schema)))
 	worker := short.listening(accepting(), func(cfg *notifyq.WorkerConfig) {
 		cfg.PollInterval = time.Minute
 		tune(cfg, func(o *testmode.Options) { o.Listener = listen.Times{Connect: patience, Timeout: patience} }) // only the server may end it
 	})
+	// A session is exempt only after its self-test. If that takes longer than the timeout, the listener reconnects.
+	listener := b.awaitListener(b.Schema)
+	lost := b.logs.matching("listener.lost", nil)
 	for range 2 { // sessions that are idle for as long are terminated
 		conn, err := pgx.ConnectConfig(t.Context(), short.Pool.Config().ConnConfig)
 		require.NoError(t, err)
@@ -229,5 +232,6 @@ func TestSystemListenerSurvivesIdleSessionTimeout(t *testing.T) {
 		require.Error(t, err)
 	}
 	require.True(t, worker.Stats().Listening)
-	require.Empty(t, b.logs.matching("listener.lost", nil))
+	require.Equal(t, listener, b.awaitListener(b.Schema))
+	require.Len(t, b.logs.matching("listener.lost", nil), len(lost))
 }
