@@ -188,7 +188,7 @@ type Hold struct {
 }
 
 // Holds returns up to 1,000 current holds, widest scope first. A lowered rate is listed until about 20 seconds after the
-// last throttled call.
+// last throttled call. Scopes that are only slow are not listed.
 //
 // Holds reads from the primary. It fails with a validation error on a client returned by [Client.ForTenant]; use
 // [Client.Explain] to check one of a tenant's jobs.
@@ -240,8 +240,14 @@ func (c *Client) checkWhole(why string) error {
 //     Since, ScheduledUntil or a group.
 //   - A bulk redrive of jobs that may have been delivered, because an attempt had an unknown outcome.
 //   - An erasure that leaves stored users. The warning names up to 20 whom the caller may list, and the log names none.
+//   - A new suppression of an email address on SMS, or of a phone number on EMAIL.
+//   - An import of suppressions whose rows have no type, and become manual. An import is checked for its first 100 tenants
+//     and channels.
+//   - A removal of suppressions by address that has no type and removed opt-outs, even in a caller's transaction.
+//   - Setting default limits while one of the newest 1,000 jobs has no tenant, so that only a budget can limit it.
+//   - Scheduling a batch of which some items were refused. This is logged at most once a minute.
 //
-// Dry runs of redrives and erasures get these warnings too.
+// Dry runs of redrives, erasures and imports get these warnings too.
 func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
 	list := &warningList{tenant: c.tenant}
 	return context.WithValue(ctx, warningsKey{}, list), func() string {

@@ -167,7 +167,9 @@ const (
 // view. Times come from the database clock and are in UTC; times that do not apply are zero.
 //
 // A sent job has a Warning if, for example, its message was shortened, its template has a wrong date layout, cc readers
-// got its unsubscribe link, or a digest's default summary left out its items' HTML or attachments.
+// got its unsubscribe link, or a digest's default summary left out its items' HTML or attachments. It also has one if
+// a variable was not allowed in its template's HTML, a Slack webhook got a message for one user, or it has no user and is on
+// a subchannel whose policy has rules only for the parent channel.
 //
 // Warning also names up to five payload members that a built-in provider ignored, starting with the misspelled ones. It
 // omits names that could be an address, a number or a token. A member is misspelled if it is one typo away from a member

@@ -76,7 +76,8 @@ func (s skip) outcome(channel notifyq.Channel) Outcome {
 //
 // It returns [notifyq.ErrNotFound] for an unknown user. A client from [Client.In] or [Client.InSQL] cannot call it.
 //
-// A page has 10 notices by default, and up to 50.
+// A page has 10 notices by default, and up to 50. The next scheduled inbox items come first, and fill up to a third of the page.
+// Later ones follow the oldest notice.
 func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profile Profile, err error) {
 	at := make([]uuid.UUID, 2) // see readPage
 	if p.Cursor != "" {
