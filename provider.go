@@ -63,7 +63,7 @@ type Delivery struct {
 	Tenant         string
 	Recipient      string
 	Channel        Channel
-	Payload        json.RawMessage
+	Payload        json.RawMessage // byte for byte as scheduled, unless the worker has rendered or changed it
 	// TraceContext is the value that ClientConfig.TraceContext returned when the job was scheduled, if any.
 	TraceContext string
 	// Priority and ExpiresAt are for services that queue messages themselves. ExpiresAt is by the worker's clock, and zero

@@ -26,7 +26,8 @@ import (
 //   - A job that holds a quota unit after an unknown outcome can retry even if only the reserve is left. It counts as usage
 //     only if it becomes SENT.
 //   - With CountCopies, a job that does not fit is checked again within five minutes, when the period ends, and when the
-//     limits change. A job that was sent before the option was set takes one unit.
+//     limits change. A change checks up to 10,000 such jobs, among the next 100,000 of each channel and priority. A job
+//     that was sent before the option was set takes one unit.
 //   - An idle tenant can start with a burst of half a second's rate plus one job. A job that another limit stops does not
 //     count against the rate or a quota.
 //   - Near the backlog limit, one client stores the tenant's batches one at a time. Above 1,000 jobs, finished jobs free
@@ -72,9 +73,10 @@ type TenantLimits struct {
 }
 
 // Caps limits what a tenant stores. Each can be up to 1,000,000,000,000,000. A call that would add more returns
-// [ErrCapReached]. Lowering a cap deletes nothing, and a replay or a change of an existing item always succeeds.
+// [ErrCapReached]. Lowering a cap deletes nothing, and a repeated request or a change of an existing item always succeeds.
 //
 // PausedGroups and Suppressions never refuse a client with access to all tenants, so an operator can always stop mail.
+// Such a client names the tenant with [Group.InTenant] or Suppression.Tenant. What it adds still counts.
 //
 // Caps other than InboxItems are exact, unless the caller's transaction is stricter than READ COMMITTED. Each write counts
 // the resource before and after, and a tenant's writes of one resource wait for each other's transactions.

@@ -29,7 +29,7 @@ type TenantWebhooks struct {
 	EncryptionKeys []string `json:"-"`
 	// Sender validates URLs and sends the requests. Use webhook.NewSender.
 	Sender WebhookSender
-	// Retention is how long published and parked deliveries can be listed and replayed. The default is 30 days and the
+	// Retention is how long published and parked deliveries can be listed and resent. The default is 30 days and the
 	// minimum 1 min.
 	Retention time.Duration
 	// Relay configures the relay that sends the deliveries, under the same rules as WorkerConfig.Relay. Concurrency defaults

@@ -4,26 +4,8 @@
 // files that a spreadsheet has saved. It detects the encoding, the delimiter and the header row. Of a file with a consent or
 // status column, it imports only the contacts who opted out, bounced or complained.
 //
-// # File format
-//
-// Cells are separated by commas, semicolons, tabs or "|". Text that is not Unicode is read as Windows-1252. The header may
-// follow a title, within the first 50 rows. Column names ignore case, spaces and punctuation. docs/guides/suppressions.md
-// lists the columns.
-//
-// # Reasons
-//
-// The first matching rule decides a row's reason:
-//
-//   - The row is skipped and counted if it has expired, is a soft bounce, or has false in a "suppressed" column.
-//   - A known name applies, such as HardBounce, spamreport or STOP, or a consent column decides. An opt-out outranks a
-//     bounce.
-//   - Options.Reason applies, which is -type in the CLI.
-//   - An SMTP status in a "status" or "code" column states a bounce. Another SMTP reply or "error" is skipped unless it
-//     shows a dead address.
-//   - An unknown word in a "type" column is an error.
-//   - The row is manual.
-//
-// A stated bounce is skipped if its diagnostic shows a block, a full mailbox or a server fault.
+// docs/guides/suppressions.md describes the file format, its columns and the rules that decide a row's reason. Its flags
+// -type and -country are Options.Reason and Options.Country. Skipped rows are counted in the [Result].
 //
 // # Contact exports
 //

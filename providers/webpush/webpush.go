@@ -23,6 +23,11 @@
 // The service worker receives the delivery key in the data field "notifyq" and can use it to confirm delivery.
 // ProviderID is empty, because a push service identifies a message by a URL that also allows deleting it.
 //
+// # Failures
+//
+// The worker derives a failure's destination from the recipient, so use the endpoint URL as the recipient. With any other
+// recipient, the recipient scope replaces the destination scope.
+//
 // # SSRF protection
 //
 // Endpoints are untrusted input, so the provider connects only to public IP addresses, checked after DNS resolution.
