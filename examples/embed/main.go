@@ -1,5 +1,5 @@
 // Command embed is a service that embeds notifyq with everything that production needs. It imports only public packages,
-// so you can copy it into your own module. docs/guides/embed.md explains the main parts and lists the settings.
+// so you can copy it into your own module. docs/guides/embed.md runs it and explains the main parts.
 package main
 
 import (
