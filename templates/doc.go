@@ -11,14 +11,13 @@
 //
 // # Files and languages
 //
-// Hidden files are ignored, and CRLF is read as LF. With Config.Reload, a changed file is used after 250 ms.
+// CRLF is read as LF. With Config.Reload, a changed file is used after 250 ms.
 //
 // The nearest language follows regions and scripts. es-MX tries es-MX, es-419 and es. zh_Hans_CN tries zh-CN, zh-Hans and zh. A
 // digest uses the language of its newest item's file, or the default locale if its items are plain payloads.
 //
-// In messages.LOCALE.json, a missing plural form gets a warning, and falls back to "other" first. An empty text counts as
-// missing. The keys page.*, button.*, note.* and error.* are for the unsubscribe and preference pages, inbox.* for the inbox, and
-// name.* for the name of a subscription.
+// In messages.LOCALE.json, the keys page.*, button.*, note.* and error.* are for the unsubscribe and preference pages. inbox.* is
+// for the inbox, and name.* for the name of a subscription.
 //
 // If a digest or one of its items is right-to-left, each item's HTML gets its own dir and lang. They come from its html or body
 // tag, or else its file's language. Without either, the direction is that of most of its words.
@@ -38,10 +37,7 @@
 // the URL. Before the "?" of a URL, a variable keeps escapes such as %20. Only inbox items, push messages and custom providers
 // use the part "url".
 //
-// In the part "json", strings get the file's markup, except in members whose name ends in "url" and in Telegram's reply_markup.
-// Lists and objects are inserted unchanged.
-//
-// The markup "slack" escapes &, < and >. In the "text" members of "json", the invisible U+2060 follows the @ of a name.
+// With the markup "slack", the invisible U+2060 follows the @ of a name in the "text" members of the part "json".
 //
 // In CommonMark's code spans, fenced blocks and links, variables are as typed. The delimiters grow if a variable contains them,
 // and line breaks in a span become spaces. Telegram's MarkdownV2 keeps its backslashes there. A message is for Telegram if it has
@@ -50,8 +46,7 @@
 // # HTML
 //
 // Conditional comments, <![if …]>, <?xml …?> and CDATA are kept. A variable in them cannot end the comment, unless it is printed
-// with raw. A conditional comment that has both variables and malformed HTML is removed, and the job gets a warning.
-// Config.URLSchemes cannot have javascript, vbscript, data, blob or file.
+// with raw.
 //
 // In an email, text outside the definitions is HTML if it starts with a common tag, or has one after a leading comment or prolog.
 // Only the file decides this, never a variable.
@@ -101,9 +96,8 @@
 //
 // # Message size
 //
-// On CHAT and on channels with other names, the markup "slack" or "telegram" selects that vendor's limits. So does a member such
-// as "slack", "telegram", "fcm" or "subscription". Telegram counts most emoji as two characters, and Slack counts "&amp;" as
-// five. Most of Slack's other Block Kit limits also apply.
+// Telegram counts most emoji as two characters, and Slack counts "&amp;" as five. Most of Slack's other Block Kit limits also
+// apply.
 //
 // Whole lists or objects in "json" are never cut. A stored job that cannot be made to fit is passed to its provider unchanged.
 //
