@@ -50,7 +50,9 @@ func (s *site) find(req *request) error {
 	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" && f.Users == nil {
 		return req.redirect("jobs/" + page.Jobs[0].ID.String())
 	}
-	f.Jobs, f.Next, f.ScannedTo = req.rowsOf(page.Jobs), page.Next, page.ScannedTo
+	f.Jobs = req.rowsOf(page.Jobs)
+	f.Next = page.Next
+	f.ScannedTo = page.ScannedTo
 	req.w.Header().Set("Cache-Control", "private, max-age=0") // lets the Back button work without resubmitting
 	req.render(http.StatusOK, "find", "Find a job", f)
 	return nil

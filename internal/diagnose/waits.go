@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -19,10 +20,10 @@ type Wait struct {
 	Due  time.Time // zero if the job is due, or if no time decides when it is
 }
 
-// Waits applies the rules of [Reader.Explain] to a list of jobs, and omits those that have finished. It reads neither their
-// positions in the queue nor their related jobs.
+// Waits applies the rules of [Reader.Explain] to a list of jobs, and omits those that have finished.
 //
-// It takes four round trips. Each tenant and channel adds a few if it has a rate, a quota, a budget or a failing route.
+// It takes three round trips, one for each channel, and two if a fallback is due. Each tenant and channel adds a few if it has
+// a rate, a quota, a budget or a failing route.
 func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]Wait, error) {
 	situations, err := r.Store.Situations(ctx, r.Pool, ids, r.Tenant)
 	if err != nil {
@@ -32,6 +33,9 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]Wait,
 	if err := l.loadShared(ctx, situations, ids); err != nil {
 		return nil, err
 	}
+	slices.SortFunc(situations, func(a, b store.Situation) int { // applyRate needs the order of the queue
+		return cmp.Or(a.Job.NextAttemptAt.Compare(b.Job.NextAttemptAt), bytes.Compare(a.Job.ID[:], b.Job.ID[:]))
+	})
 	waits := make(map[uuid.UUID]Wait, len(situations))
 	for i := range situations {
 		s := &jobState{Situation: situations[i]}
@@ -39,6 +43,9 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]Wait,
 			continue
 		}
 		if err := l.complete(ctx, s); err != nil {
+			return nil, err
+		}
+		if err := l.applyRate(ctx, s); err != nil {
 			return nil, err
 		}
 		waits[s.Job.ID] = s.wait()
@@ -58,10 +65,10 @@ func (s *jobState) wait() Wait {
 	return w
 }
 
-// flow identifies the jobs that share a result. high is set only for a delay.
+// flow identifies the jobs that share a result. priority is set only for a delay.
 type flow struct {
 	tenant, channel string
-	high            bool
+	priority        int16
 }
 
 // waitLoader reads once what the jobs of a list share.
@@ -69,9 +76,12 @@ type waitLoader struct {
 	Reader
 	stops     store.Stops
 	allHolds  []store.HoldRow
+	primaries []store.Job                 // of the fallbacks that are due
+	requests  map[uuid.UUID]store.Request // of those fallbacks
 	limits    map[string]*store.TenantLimits
 	providers map[flow][]string
 	delays    map[flow]tenant.Delay
+	turns     int // how many applyRate has read
 }
 
 func (l *waitLoader) loadShared(ctx context.Context, situations []store.Situation, ids []uuid.UUID) (err error) {
@@ -85,10 +95,54 @@ func (l *waitLoader) loadShared(ctx context.Context, situations []store.Situatio
 	if l.stops, err = l.Store.Stops(ctx, l.Pool, groups, ids); err != nil {
 		return err
 	}
-	if l.allHolds, err = l.Store.Holds(ctx, l.Pool); err != nil {
+	if err := l.loadHolds(ctx, situations); err != nil {
+		return err
+	}
+	if err := l.loadPrimaries(ctx, situations); err != nil {
 		return err
 	}
 	l.limits, err = l.Store.OwnLimits(ctx, l.Pool, tenants...)
+	return err
+}
+
+// loadHolds looks up the jobs' own scopes, because the list of all holds is capped.
+func (l *waitLoader) loadHolds(ctx context.Context, situations []store.Situation) error {
+	byChannel := map[string][]store.Scope{}
+	for i := range situations {
+		job := &situations[i].Job
+		for scope := range breaker.TraitsOf(job.Tenant, job.Recipient).Scopes {
+			if !slices.Contains(byChannel[job.Channel], scope) {
+				byChannel[job.Channel] = append(byChannel[job.Channel], scope)
+			}
+		}
+	}
+	for channel, scopes := range byChannel {
+		holds, err := l.Store.HoldsOn(ctx, l.Pool, channel, scopes)
+		if err != nil {
+			return err
+		}
+		l.allHolds = append(l.allHolds, holds...)
+	}
+	return nil
+}
+
+// loadPrimaries reads what decides whether a due fallback waits for its primary or for its channel.
+func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situation) (err error) {
+	var fallbacks, primaries []uuid.UUID
+	for i := range situations {
+		at := &situations[i]
+		if at.Job.WaitsFor == store.WaitsForFallback && !at.Job.NextAttemptAt.After(at.Now) {
+			fallbacks = append(fallbacks, at.Job.ID)
+			primaries = append(primaries, at.Job.FallbackFor)
+		}
+	}
+	if len(fallbacks) == 0 {
+		return nil
+	}
+	if l.requests, err = l.Store.Requests(ctx, l.Pool, fallbacks); err != nil {
+		return err
+	}
+	l.primaries, err = l.Store.Jobs(ctx, l.Pool, l.Tenant, primaries...)
 	return err
 }
 
@@ -98,6 +152,9 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 	s.setStops(l.stops)
 	if job.Status != store.StatusPending {
 		return nil
+	}
+	if i := slices.IndexFunc(l.primaries, func(p store.Job) bool { return p.ID == job.FallbackFor }); i >= 0 {
+		s.related, s.request = &l.primaries[i], l.requests[job.ID]
 	}
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
 	for i := range l.allHolds {
@@ -120,12 +177,53 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 	return err
 }
 
+func flowOf(owner string, job *store.Job) flow {
+	return flow{owner, job.Channel, job.Priority}
+}
+
+// delay reads an owner's usage once for each flow. Only a job that may have a reservation in a full quota needs its own read.
 func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.TenantLimits, job *store.Job) (d tenant.Delay, err error) {
-	key := flow{owner, job.Channel, job.Priority == priorityHigh}
+	key := flowOf(owner, job)
 	d, known := l.delays[key]
 	if !known {
-		d, err = tenant.JobDelay(ctx, l.Store, l.Pool, limits, job, 0)
+		unreserved := store.Job{Channel: job.Channel, Priority: job.Priority}
+		if d, err = tenant.JobDelay(ctx, l.Store, l.Pool, limits, &unreserved, 0); err != nil {
+			return d, err
+		}
 		l.delays[key] = d
 	}
-	return d, err
+	attempted := job.AttemptCount > 0 || job.RedriveCount > 0 || job.LastError != ""
+	if d.Quota != nil && attempted {
+		return tenant.JobDelay(ctx, l.Store, l.Pool, limits, job, 0)
+	}
+	return d, nil
+}
+
+// maxTurns limits the jobs of a list whose positions are read, because each read counts up to store.AheadCap jobs of each flow.
+const maxTurns = 10
+
+// applyRate checks whether the jobs ahead use up the tenant's rate, unless the job has another reason to wait. If they do,
+// the later jobs of its flow wait too.
+func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
+	job := &s.Job
+	if s.limits.Rate <= 0 || l.turns == maxTurns || s.wait().Code != CauseNext {
+		return nil
+	}
+	l.turns++
+	at, ok, err := l.Store.Situation(ctx, l.Pool, job.ID, &job.Tenant)
+	if err != nil || !ok {
+		return err
+	}
+	t, err := l.turnOf(ctx, &jobState{Situation: at})
+	if err != nil {
+		return err
+	}
+	if s.delay, err = tenant.JobDelay(ctx, l.Store, l.Pool, &s.limits, job, t.inTenant); err != nil {
+		return err
+	}
+	key := flowOf(job.Tenant, job)
+	shared := l.delays[key]
+	shared.RateUntil = s.delay.RateUntil
+	l.delays[key] = shared
+	return nil
 }

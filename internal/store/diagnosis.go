@@ -183,7 +183,9 @@ func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.U
 			var now, pausedAt, slotAt time.Time
 			err := row.Scan((*[16]byte)(&id), &now, timeScanner{&pausedAt}, timeScanner{&slotAt})
 			at := of(id)
-			at.Now, at.PausedAt, at.SlotAt = now, pausedAt, slotAt
+			at.Now = now
+			at.PausedAt = pausedAt
+			at.SlotAt = slotAt
 			return err
 		})
 		s.queueExpiries(b, ids, func(id uuid.UUID, e Expiry) { of(id).setExpiry(e) })

@@ -245,6 +245,10 @@ func (p *planTables) explainPlans() map[string]planned {
 		"a tenant's situation": {sql: p.store.sql(situationForTenantSQL), args: []any{id, AheadCap + 1}, reads: reads, most: most, walks: true},
 		"last attempt":         {sql: p.store.sql(lastUnknownSQL), args: []any{id}, reads: []string{"notification_attempts_pkey", "notifications_pkey"}},
 		"holds":                {sql: p.store.sql(holdsSQL), args: []any{maxHolds}, reads: []string{"holds_pkey"}, sorts: 1},
+		"situations": {
+			sql: p.store.sql(situationsSQL), args: []any{uuids(p.ids())},
+			reads: []string{jobByID, "channel_states_pkey", "rate_limit_reservations_pkey"},
+		},
 		"holds on a job": {
 			sql: p.store.sql(holdsOnSQL), args: []any{"EMAIL", []int16{4}, []string{"many"}, []string{""}, []int64{0}},
 			reads: []string{"holds_pkey"}, bounds: map[string]string{"holds_pkey": "recipient = "},

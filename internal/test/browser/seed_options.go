@@ -69,7 +69,11 @@ func (m *incident) seedRoutine(ctx context.Context) error {
 		{IdempotencyKey: "comment-1", Digest: digest},
 		{IdempotencyKey: "comment-2", Digest: digest},
 	} {
-		n.Tenant, n.Group, n.Channel, n.Recipient, n.Payload = "retail", "workshop", notifyq.ChannelEmail, "ida@example.com", text
+		n.Tenant = "retail"
+		n.Group = "workshop"
+		n.Channel = notifyq.ChannelEmail
+		n.Recipient = "ida@example.com"
+		n.Payload = text
 		made, err := m.client.Schedule(ctx, n)
 		if err != nil {
 			return err
