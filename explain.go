@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -151,7 +152,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	return Explanation{Job: c.job(row), Causes: causes}, nil
 }
 
-func (c *Client) waits(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]diagnose.Wait, error) {
+func (c *Client) waits(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]core.Wait, error) {
 	waits, err := c.diagnose().Waits(ctx, jobs)
 	return waits, databaseError("waits", err)
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
@@ -50,9 +49,9 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 			unfinished = append(unfinished, jobs[i].ID)
 		}
 	}
-	var waits part[map[uuid.UUID]diagnose.Wait]
+	var waits part[map[uuid.UUID]core.Wait]
 	if len(unfinished) > 0 {
-		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
+		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]core.Wait, error) {
 			return core.Of(req.client).Waits(ctx, unfinished)
 		})
 	}

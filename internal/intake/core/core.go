@@ -10,7 +10,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/sample"
-	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -62,10 +61,16 @@ type Parts struct {
 	KnownChannels func(ctx context.Context) ([]string, error)
 
 	// The console reads these. Each is limited to the client's tenant, except that the caller must check a group's.
-	Waits              func(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]diagnose.Wait, error)
+	Waits              func(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]Wait, error)
 	RecentReports      func(ctx context.Context) (store.RecentReports, error)
 	Cancellations      func(ctx context.Context) (store.Cancellations, error)
 	GroupCancellations func(ctx context.Context, g store.GroupKey) (store.Cancellations, error)
+}
+
+// Wait is the main reason why an unfinished job has not been sent.
+type Wait struct {
+	Code string    // a notifyq.CauseCode
+	Due  time.Time // zero if the job is due, or if no time decides when it is
 }
 
 // Restorer replays events about stored users. The value in Parts.Directory implements it.
