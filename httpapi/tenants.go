@@ -49,7 +49,7 @@ func (a *apiHandler) limitEndpoints() []endpoint {
 		op:    op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
 		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: a.changeLimits,
 	}, {
-		op:    op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve."),
+		op:    op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve, so that the default applies."),
 		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: a.changeLimits,
 	}, {
 		op:    op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),

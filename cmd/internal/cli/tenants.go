@@ -23,7 +23,8 @@ import (
 func limitsCommand() command {
 	return command{
 		name: "limits", args: "[show|set|pause|resume|delete TENANT]", summary: "list or change tenants' limits, or pause a tenant",
-		more: "set changes only the given limits, and 0 removes one with its reserve. delete removes all limits, including a pause.\n" +
+		more: "set changes only the given limits, and 0 removes one with its reserve, so that the default applies.\n" +
+			"delete removes all limits, including a pause.\n" +
 			"A tenant gets the default for each limit that it does not set. Listed and shown limits include the defaults.",
 		example: "notifyq limits set acme -rate 50 -daily EMAIL=10000 -reason upgrade",
 		access:  "the scope read. Changes need the scope operate, and access to all tenants",

@@ -32,15 +32,15 @@ func _() {
 		Channels: []notifyq.Channel{notifyq.ChannelEmail}, // refuses misspelled channels
 		PoolSize: int(pool.Config().MaxConns),
 		Authenticate: func(r *http.Request) (httpapi.Identity, error) {
-			account, err := signedIn(r) // your code
+			account, err := signedIn(r) // your code; httpapi.ErrUnauthenticated gives 401, and other errors 503
 			if err != nil {
-				return httpapi.Identity{}, httpapi.ErrUnauthenticated
+				return httpapi.Identity{}, err
 			}
 			return httpapi.Identity{Actor: account.Name, Tenant: account.Tenant, Scopes: []httpapi.Scope{httpapi.ScopeSchedule}}, nil
 		},
 	})
 	mux.Handle("/api/", http.StripPrefix("/api", api))
-	go client.Register(ctx) // lets the health report compare this process's settings
+	go func() { _ = client.Register(ctx) }() // lets the health report compare this process's settings
 	check(err)
 }
 

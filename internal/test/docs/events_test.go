@@ -70,6 +70,3 @@ var (
 	_               notifyq.Publisher = &queuePublisher{}
 	errNotConnected error
 )
-
-// Other files' snippets use this too.
-var providers map[notifyq.Channel]notifyq.ProviderConfig
