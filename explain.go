@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
@@ -266,16 +267,13 @@ type warningList struct {
 	texts  []string
 }
 
-// warningTimeout limits the checks, which must not delay or fail an action that has succeeded.
-const warningTimeout = time.Second
-
 // warn reports the probable mistakes in an action's target.
 func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 	reader := diagnose.Reader{Store: c.store, Pool: c.pool}
 	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {
 		reader.Tenant = list.tenant
 	}
-	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 	defer cancel()
 	found, err := reader.Warnings(ctx, t)
 	if err != nil {
@@ -285,7 +283,7 @@ func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 }
 
 func (c *Client) servedChannels(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 	defer cancel()
 	return c.channels.Served(ctx, c.store, c.pool)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -204,7 +205,7 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 		},
 	})
 	if err == nil && change == store.CancelGroup && tx == nil { // a second connection could wait for the caller's
-		bounded, cancel := context.WithTimeout(ctx, warningTimeout)
+		bounded, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 		defer cancel()
 		if warning := match.CancelWarning(bounded, c.store, c.pool); warning != "" {
 			result.Warning, result.suspect = strings.TrimSpace(result.Warning+" "+warning), true

@@ -109,3 +109,7 @@ func (f *FullLook) Record(sent time.Time, full bool, err error) {
 		f.took, f.failed = 0, false
 	}
 }
+
+// WarningTimeout limits the checks for an action's warnings, which must not delay or fail an action that has succeeded.
+// Only dbtest.Main changes it, before any test starts.
+var WarningTimeout = time.Second

@@ -30,6 +30,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"go.uber.org/goleak"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/dev/devdb"
 	"github.com/notifyq/notifyq/internal/test/level"
 )
@@ -66,6 +67,7 @@ func Main(m *testing.M) {
 	shared.mu.Unlock()
 	AtOnce(minParallel)
 	level.Select()
+	timing.WarningTimeout = 20 * time.Second // a stall of the machine would otherwise lose a warning that a test expects
 	code := m.Run()
 	if err := shared.stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "dbtest: stop the server:", err)
