@@ -70,7 +70,8 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 		}
 	}
 	r := engine.Result{Class: engine.ClassTransient, Error: cleanError("prepare: " + err.Error()), ErrorCode: cleanText(CodeOf(err), 64)}
-	if r.RetryAfter, _ = RetryDelay(err); IsPermanent(err) {
+	r.RetryAfter, _ = RetryDelay(err)
+	if IsPermanent(err) {
 		r.Class = engine.ClassPermanent
 	}
 	if j.Sensitive {
@@ -100,7 +101,8 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 
 // applyTarget copies the hook's result to r, and returns the name of an invalid field or "".
 func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
-	if r.TimeZone = t.TimeZone; t.TimeZone != r.Job.TimeZone && t.TimeZone != "" && timing.Zone(t.TimeZone) == nil {
+	r.TimeZone = t.TimeZone
+	if t.TimeZone != r.Job.TimeZone && t.TimeZone != "" && timing.Zone(t.TimeZone) == nil {
 		r.TimeZone, r.InvalidZone = r.Job.TimeZone, true
 	}
 	switch r.Unreachable, r.UnsubscribeURL = t.Unreachable, t.UnsubscribeURL; {

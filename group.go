@@ -39,7 +39,9 @@ func (c *Client) Group(name string) Group {
 // InTenant returns the group of the same name in a tenant. The empty name is the default tenant. Unlike with
 // [Client.ForTenant], warnings can name other tenants. A client of another tenant gets [ErrInvalid] from every call.
 func (g Group) InTenant(tenant string) Group {
-	g.target.Tenant, g.target.Defaulted, g.err = tenant, false, g.c.ForTenant(tenant).broken
+	g.target.Tenant = tenant
+	g.target.Defaulted = false
+	g.err = g.c.ForTenant(tenant).broken
 	return g
 }
 
@@ -53,7 +55,9 @@ func (g Group) InTenant(tenant string) Group {
 // A change has one audit entry. Unless it is a pause, it waits for open transactions that changed the group. It divides its
 // first 1,000 jobs among the first 20 tenants. Its cost grows with the number of tenants, but not with their jobs.
 func (g Group) InAllTenants() Group {
-	g.target.Tenant, g.target.Defaulted, g.err = store.AllTenants, false, g.c.checkWhole("this group covers all tenants")
+	g.target.Tenant = store.AllTenants
+	g.target.Defaulted = false
+	g.err = g.c.checkWhole("this group covers all tenants")
 	return g
 }
 

@@ -282,10 +282,12 @@ func checkSettings(settings []Setting) error {
 		if s.Channel != "" {
 			err = cmp.Or(err, checkChannel(field+".Channel", s.Channel))
 		}
-		if s.Value = ""; seen[s] {
+		s.Value = ""
+		if seen[s] {
 			err = invalid(field, "must not repeat a Name and Channel")
 		}
-		if seen[s] = true; err != nil {
+		seen[s] = true
+		if err != nil {
 			return err
 		}
 	}

@@ -154,8 +154,13 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), p.checkSource(c.tenantName()), checkOptionalUser(p.User), checkTime("ScheduledUntil", p.ScheduledUntil)); err != nil {
 		return f, err
 	}
-	f.ScheduledUntil, f.NoCategory, f.Priority = utc(p.ScheduledUntil), p.NoCategory, int16(p.Priority)
-	f.ProviderID, f.Group, f.Category, f.DeliveryState = p.ProviderID, p.Group, p.Category, string(p.DeliveryState)
+	f.ScheduledUntil = utc(p.ScheduledUntil)
+	f.NoCategory = p.NoCategory
+	f.Priority = int16(p.Priority)
+	f.ProviderID = p.ProviderID
+	f.Group = p.Group
+	f.Category = p.Category
+	f.DeliveryState = string(p.DeliveryState)
 	if f.Tenant, err = c.narrow(p.Tenant); err == nil && p.Group != "" {
 		f.Tenant, err = cmp.Or(f.Tenant, new("")), checkName("Group", p.Group, maxGroupBytes)
 	}
@@ -448,7 +453,8 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 	}
 	for _, u := range usage {
 		t := byName[u.Tenant]
-		if t.SentThisMonth[Channel(u.Channel)] = u.ThisMonth; u.Today > 0 {
+		t.SentThisMonth[Channel(u.Channel)] = u.ThisMonth
+		if u.Today > 0 {
 			t.SentToday[Channel(u.Channel)] = u.Today
 		}
 	}

@@ -394,7 +394,8 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 		if j.ExpiresAt.After(j.NextAttemptAt) || j.ExpiresAt.IsZero() && (d == 0 || d > j.Digest.Window) {
 			continue
 		}
-		if j.Warning = text; ctx.Value(warningsKey{}) != nil || !recent(c.itemChecks.loggedAt.Load()) {
+		j.Warning = text
+		if ctx.Value(warningsKey{}) != nil || !recent(c.itemChecks.loggedAt.Load()) {
 			c.itemChecks.loggedAt.Store(new(time.Now()))
 			c.reportWarnings(ctx, "schedule", text)
 		}

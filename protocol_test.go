@@ -189,7 +189,10 @@ func (p *protocol) workerSteps(w world, i int8, yield func(move, world)) {
 		if p.parks && !p.noStartMark {
 			if mine(me, w.jobs[me.job], p.noRenewFence) && w.jobs[me.job].lockedBy == noActor {
 				do("mark the call", func(_ *world, me *claim, job *modelledJob) {
-					me.stage, me.over, job.begun, job.leaseOver = marked, false, true, false
+					me.stage = marked
+					me.over = false
+					job.begun = true
+					job.leaseOver = false
 				})
 			}
 		} else {
@@ -274,7 +277,9 @@ func (p *protocol) settle(w world, i int8, name string, yield func(move, world))
 	case name == "record retry" && job.attempts >= job.max && !p.noLastAttempt:
 		row.end(dead)
 	default:
-		row.status, row.leaseOver, row.begun = pending, false, false
+		row.status = pending
+		row.leaseOver = false
+		row.begun = false
 		if name == "release" || p.noRefundFence {
 			row.attempts--
 		}
@@ -330,7 +335,9 @@ func (p *protocol) recovered(w *world, j int8) {
 			job.max++
 			job.granted = !p.noGrantMark
 		}
-		job.status, job.leaseOver, job.begun = pending, false, false
+		job.status = pending
+		job.leaseOver = false
+		job.begun = false
 	}
 }
 
@@ -356,7 +363,9 @@ func (p *protocol) operatorSteps(w world, j int8, yield func(move, world)) {
 
 // end is the statement that moves a queue row to an outcome and writes the event.
 func (j *modelledJob) end(status int8) {
-	j.status, j.leaseOver, j.begun = status, false, false
+	j.status = status
+	j.leaseOver = false
+	j.begun = false
 	j.ends++
 	if status != cancelled {
 		j.events++
@@ -513,7 +522,9 @@ func (p *protocol) wrong(job *modelledJob) string {
 
 // claimsWrong returns the violated invariant, if any, between a job and its claims.
 func (w *world) claimsWrong(j int8) string {
-	job, believers, owners := w.jobs[j], 0, 0
+	job := w.jobs[j]
+	believers := 0
+	owners := 0
 	for _, c := range w.workers {
 		if c.stage < held || c.job != j {
 			continue

@@ -309,7 +309,8 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 		return nil, err
 	}
 	addresses, err := s.c.store.AddressForms(ctx, s.server, s.tenant, letters, dropped, true, steps)
-	if forms = append(forms, addresses...); err != nil || steps > 0 {
+	forms = append(forms, addresses...)
+	if err != nil || steps > 0 {
 		return forms, err
 	}
 	copies, err := s.c.store.EventForms(ctx, s.server, letters, dropped)

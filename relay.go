@@ -537,7 +537,8 @@ func (t *tenantRelay) run(ctx context.Context, own *pgxpool.Pool, listening func
 		call, cancel := context.WithTimeout(ctx, 3*time.Second)
 		used, err := t.store.WebhooksInUse(call, own)
 		cancel()
-		if check = err != nil; used { // the worker logs database errors
+		check = err != nil
+		if used { // the worker logs database errors
 			return t.Relay.run(ctx, t.engineConfig)
 		}
 	}
@@ -546,7 +547,9 @@ func (t *tenantRelay) run(ctx context.Context, own *pgxpool.Pool, listening func
 
 func (t *tenantRelay) engineConfig(own *pgxpool.Pool) relay.Config {
 	cfg := t.Relay.engineConfig(own)
-	cfg.Tenants, cfg.Endpoint, cfg.Publish = true, tenantEndpointOf, t.publish
+	cfg.Tenants = true
+	cfg.Endpoint = tenantEndpointOf
+	cfg.Publish = t.publish
 	cfg.Tasks = func(db maintenance.Database) []maintenance.Task {
 		tasks := []maintenance.Task{retention.Deliveries(db, t.retention()), endpointsecret.RetryTask(db)}
 		if len(t.webhooks.EncryptionKeys) > 1 {

@@ -429,7 +429,8 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 			jobs, err := lock(q, sent)
 			var unsent []uuid.UUID
 			for _, j := range jobs {
-				if changed[j.ID] = !j.Billed || items[j.ID] != nil; !j.Billed {
+				changed[j.ID] = !j.Billed || items[j.ID] != nil
+				if !j.Billed {
 					unsent = append(unsent, j.ID)
 				}
 			}
@@ -456,7 +457,8 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 		}
 		var dead []uuid.UUID
 		for _, j := range jobs {
-			if changed[j.ID] = false; !j.Billed && (j.AtMostOnce || calls.unknown[j.ID]) {
+			changed[j.ID] = false
+			if !j.Billed && (j.AtMostOnce || calls.unknown[j.ID]) {
 				dead = append(dead, j.ID)
 			}
 		}
@@ -590,9 +592,13 @@ func (r *replay) suppressions(ctx context.Context) error {
 		}
 	}
 	return r.each(ctx, &r.Suppressions, events, func(ctx context.Context, e *journal.Event) (bool, error) {
-		s, apply, n := r.entryOf(e), r.suppress, 0
+		s := r.entryOf(e)
+		apply := r.suppress
+		n := 0
 		if d := details[s.ID]; e.Type == journal.SuppressionAdded { // it has the address, but lacks these
-			s.Hash, s.Source, s.JobCategory = cmp.Or(s.Hash, d.Hash), d.Source, d.JobCategory
+			s.Hash = cmp.Or(s.Hash, d.Hash)
+			s.Source = d.Source
+			s.JobCategory = d.JobCategory
 		}
 		if e.Removed {
 			removals[s.ID]--
@@ -608,7 +614,11 @@ func (r *replay) suppressions(ctx context.Context) error {
 func (r *replay) suppress(ctx context.Context, q store.Querier, s store.Suppression) (int, error) {
 	switch stored, err := r.c.store.Suppression(ctx, q, s.ID); {
 	case err == nil: // a repeat must not reset the source, or bring back an erased address
-		s.Hash, s.Address, s.JobID, s.Provider, s.Source = stored.Hash, stored.Address, stored.JobID, stored.Provider, stored.Source
+		s.Hash = stored.Hash
+		s.Address = stored.Address
+		s.JobID = stored.JobID
+		s.Provider = stored.Provider
+		s.Source = stored.Source
 	case !errors.Is(err, pgx.ErrNoRows):
 		return 0, err
 	case s.Hash == 0:
@@ -629,7 +639,8 @@ func (r *replay) unsuppress(ctx context.Context, q store.Querier, s store.Suppre
 	}
 	chosen, err := r.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{s.Address}, Until: s.CreatedAt})
 	for _, o := range chosen {
-		if removal.ID = o.ID; err == nil && o.SameScope(&s) {
+		removal.ID = o.ID
+		if err == nil && o.SameScope(&s) {
 			_, err = r.c.store.RemoveUserOptOuts(ctx, q, removal)
 			n++
 		}

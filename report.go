@@ -124,7 +124,9 @@ func reportsFromRows(job *Job, rows []store.Report) []Report {
 			SuppressFor: r.SuppressFor, Unauthenticated: !r.Authenticated, MayBeOptOut: r.MayBeOptOut, List: r.List,
 		}
 		if job.ErasedAt.IsZero() { // an earlier release erases a job without deleting its reports
-			reports[i].ProviderID, reports[i].Address, reports[i].Detail = r.ProviderID, cmp.Or(r.Address, job.Recipient), r.Detail
+			reports[i].ProviderID = r.ProviderID
+			reports[i].Address = cmp.Or(r.Address, job.Recipient)
+			reports[i].Detail = r.Detail
 		}
 	}
 	return reports
@@ -288,7 +290,8 @@ func (c *Client) commitReportCalls(ctx context.Context, calls []*reportCall) (se
 		return calls
 	}
 	for _, call := range calls {
-		if call.Err = err; err == nil {
+		call.Err = err
+		if err == nil {
 			call.Result, all = all[:len(call.Request)], all[len(call.Request):]
 		}
 	}
@@ -409,7 +412,8 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 		return cmp.Or(b.HardBounced+b.Complained-a.HardBounced-a.Complained, b.Sent-a.Sent)
 	})
 	if found.More {
-		if page.Next = deliveryCursor.encode(found.Last); f.Tenant != nil || f.Group == nil {
+		page.Next = deliveryCursor.encode(found.Last)
+		if f.Tenant != nil || f.Group == nil {
 			page.ScannedTo = store.TimeOf(found.Last.ID)
 		}
 	}

@@ -138,7 +138,9 @@ func (cfg *WorkerConfig) decide(j *engine.Job, r engine.Result, tried time.Durat
 		end = min(end, life-max(life/10, 2*time.Second))
 	}
 	if delay := spread(tried, end, left); delay > d.Delay {
-		d.Delay, d.Resumable, d.LastCall = delay, true, left == 1
+		d.Delay = delay
+		d.Resumable = true
+		d.LastCall = left == 1
 	}
 	return d
 }

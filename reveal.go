@@ -95,7 +95,9 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 }
 
 func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.RenderState) {
-	j, set, sent := &r.Job, c.templates.Load(), r.Job.Status == StatusSent
+	j := &r.Job
+	set := c.templates.Load()
+	sent := r.Job.Status == StatusSent
 	if !sent && j.AttemptCount+j.RedriveCount == 0 && j.LastError == "" {
 		r.note("This message has not been sent.")
 	} else if !sent {
@@ -147,7 +149,8 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 		r.note("The category's policy could not be read, so an unsubscribe link may be missing.")
 	}
 	assumed.PolicyZone = &p.TimeZone
-	if assumed.Essential = p.Essential; p.Unsubscribe {
+	assumed.Essential = p.Essential
+	if p.Unsubscribe {
 		assumed.LinkBytes = len(shownLink)
 	}
 	return assumed

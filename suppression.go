@@ -198,7 +198,8 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 	var refused int
 	watched := func(yield func(Suppression, error) bool) {
 		entries(func(s Suppression, err error) bool {
-			if yielded = err; err == nil {
+			yielded = err
+			if err == nil {
 				ss.addTarget(&target, &s)
 			}
 			return yield(s, err)
@@ -564,7 +565,9 @@ func (ss Suppressions) userOptedOut(ctx context.Context, q store.Querier, e *sto
 		addresses = append(addresses, s.Address)
 	}
 	var job store.Claimed
-	job.Tenant, job.Channel, job.Category = e.Tenant, e.Channel, e.Category
+	job.Tenant = e.Tenant
+	job.Channel = e.Channel
+	job.Category = e.Category
 	chosen, err := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &e.Tenant, Addresses: addresses})
 	return slices.ContainsFunc(chosen, func(o store.Suppression) bool { return suppression.Blocks(&o, &job, false) }), err
 }

@@ -58,7 +58,9 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	if err != nil {
 		return job, err
 	}
-	job.GivenRecipient, job.Recipient, n.Recipient = n.Recipient, converted, converted
+	job.GivenRecipient = n.Recipient
+	job.Recipient = converted
+	n.Recipient = converted
 	job.RecipientKey = c.cfg.RecipientKey(n.Channel, address.Bare(converted))
 	if err := checkRecipient("RecipientKey", n.Channel, job.RecipientKey); err != nil {
 		return store.NewJob{}, err
@@ -91,12 +93,15 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 	if err := f.checkTimes(n.ExpiresAt); err != nil || job.Key == "" {
 		return store.NewJob{}, cmp.Or(primaryErr, inFallback(err))
 	}
-	n.Channel, n.Recipient, n.Payload = f.Channel, f.Recipient, f.Payload
+	n.Channel = f.Channel
+	n.Recipient = f.Recipient
+	n.Payload = f.Payload
 	if !f.ExpiresAt.IsZero() {
 		n.ExpiresAt = f.ExpiresAt
 	}
 	second, err := c.newJob(n)
-	if err = cmp.Or(primaryErr, inFallback(err)); second.Key == "" {
+	err = cmp.Or(primaryErr, inFallback(err))
+	if second.Key == "" {
 		return store.NewJob{}, err
 	}
 	second.ExpiresAt = wholeMicros(f.ExpiresAt)
@@ -346,7 +351,8 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 	if similar.needsStandIn {
 		standIn := n
 		standIn.Payload = content.ReplaceUser(n.Payload, content.User{ID: n.User, Name: "Any Body", Lenient: true})
-		if similar.needsStandIn = false; c.validate(standIn) != nil {
+		similar.needsStandIn = false
+		if c.validate(standIn) != nil {
 			similar.left = -1 // the template may still work for these users
 		} else if c.notice.renders(string(n.Channel), standIn.Payload) {
 			similar.left = 0

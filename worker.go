@@ -237,7 +237,8 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	defer closeLoads()
 	cfg := w.engineConfig(own, notifyRelays)
 	cfg.LoadPool, cfg.PayloadMemory = loads, w.cfg.PayloadMemoryBytes
-	if cfg.AdmitPool = own; len(w.cfg.RateLimits) == 0 {
+	cfg.AdmitPool = own
+	if len(w.cfg.RateLimits) == 0 {
 		// Deliveries wait for admissions and suppression lookups, which therefore must not queue behind claims and
 		// outcomes. This pool connects on first use.
 		var closeAdmit func()
@@ -511,9 +512,19 @@ func (w *Worker) Stats() WorkerStats {
 		return stats
 	}
 	c := e.Counts()
-	stats.Claimed, stats.Sent, stats.Retried, stats.Failed, stats.DeadLettered = c.Claimed, c.Sent, c.Retried, c.Failed, c.DeadLettered
-	stats.Released, stats.Deferred, stats.LeaseLost, stats.Recovered = c.Released, c.Deferred, c.LeaseLost, c.Recovered
-	stats.Waiting, stats.Running, stats.Unrecorded, stats.PolledAt = c.Waiting, c.Running, c.Unrecorded, c.PolledAt
+	stats.Claimed = c.Claimed
+	stats.Sent = c.Sent
+	stats.Retried = c.Retried
+	stats.Failed = c.Failed
+	stats.DeadLettered = c.DeadLettered
+	stats.Released = c.Released
+	stats.Deferred = c.Deferred
+	stats.LeaseLost = c.LeaseLost
+	stats.Recovered = c.Recovered
+	stats.Waiting = c.Waiting
+	stats.Running = c.Running
+	stats.Unrecorded = c.Unrecorded
+	stats.PolledAt = c.PolledAt
 	stats.Suppressed = c.Suppressed
 	stats.Doubted = make(map[Channel]bool, len(c.CircuitOpen))
 	for channel, open := range c.CircuitOpen {

@@ -241,7 +241,10 @@ func (cfg *WorkerConfig) relayConfig(field string, r RelayConfig) (RelayConfig, 
 	if r.Publisher != nil || r.Schema != "" || r.ID != "" || r.Logger != nil || r.Client != nil || r.PollOnly || r.EventRetention != 0 || r.ParkedRetention != 0 {
 		return r, invalid(field, "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
 	}
-	r.Schema, r.ID, r.Logger, r.Client = cfg.Schema, cfg.ID, cfg.Logger, cfg.Client
+	r.Schema = cfg.Schema
+	r.ID = cfg.ID
+	r.Logger = cfg.Logger
+	r.Client = cfg.Client
 	r.PollOnly = true // the worker listens for both
 	r.clock = cfg.clock
 	r.ShutdownTimeout = cmp.Or(r.ShutdownTimeout, cfg.ShutdownTimeout)
@@ -317,7 +320,8 @@ func (cfg *WorkerConfig) applyProviderDefaults() {
 			cfg.undeclaredTimeouts[providerKey{string(channel), m.Name}] = cmp.Or(m.Timeout, p.Timeout, declared.Timeout(m.Provider)) <= 0
 		}
 		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
-		if p.Deduplicates = p.deduplicates(); p.Route != nil {
+		p.Deduplicates = p.deduplicates()
+		if p.Route != nil {
 			p.Route = p.Route.withDefaults(p)
 		}
 		p.Timeout = p.timeout() // after the route, whose providers inherit only a Timeout that was set

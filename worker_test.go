@@ -331,7 +331,9 @@ func TestLongDeliveryIsCancelledIfLeaseWasLostDuringSuspend(t *testing.T) {
 		return notifyq.Receipt{}, err
 	})
 	cfg := b.config(provider)
-	cfg.RecoveryInterval, cfg.Concurrency, cfg.BatchSize = time.Hour, 1, 1
+	cfg.RecoveryInterval = time.Hour
+	cfg.Concurrency = 1
+	cfg.BatchSize = 1
 	cfg.Lease = 50 * time.Minute // no regular renewal falls within the test
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: provider, Timeout: time.Hour}
 	id := b.schedule(1)[0]
@@ -372,8 +374,12 @@ func (b *bundle) publish(n int) {
 // relay runs a relay on the bundle's schema.
 func (b *bundle) relay(cfg notifyq.RelayConfig) {
 	b.t.Helper()
-	cfg.Schema, cfg.Client, cfg.Logger = b.Schema, b.client, b.logger()
-	cfg.PollInterval, cfg.ShutdownTimeout, cfg.SampleInterval = 20*time.Millisecond, patience, 100*time.Millisecond
+	cfg.Schema = b.Schema
+	cfg.Client = b.client
+	cfg.Logger = b.logger()
+	cfg.PollInterval = 20 * time.Millisecond
+	cfg.ShutdownTimeout = patience
+	cfg.SampleInterval = 100 * time.Millisecond
 	cfg.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond}
 	testmode.Set(&cfg, testmode.Options{EndpointSync: time.Second})
 	relay, err := notifyq.NewRelay(b.Pool, cfg)
@@ -638,7 +644,9 @@ func (p slowSMTP) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rece
 
 func TestSMTPWaitsForASlowConfirmationByDefault(t *testing.T) {
 	t.Parallel()
-	b, c, began := newBundle(t), newCourier(), time.Now()
+	b := newBundle(t)
+	c := newCourier()
+	began := time.Now()
 	deadlines := make(chan time.Time, 5)
 	provider := slowSMTP{deliver: func(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 		deadline, _ := ctx.Deadline()
