@@ -21,7 +21,9 @@ func main() {
 		log.Fatal(err)
 	}
 	cmd := exec.CommandContext(ctx, os.Args[1], os.Args[2:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "DATABASE_URL="+server.URL()), os.Stdout, os.Stderr
+	cmd.Env = append(os.Environ(), "DATABASE_URL="+server.URL())
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	if err := errors.Join(cmd.Run(), server.Stop()); err != nil {
 		log.Fatal(err)
 	}
