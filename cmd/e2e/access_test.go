@@ -14,7 +14,9 @@ import (
 func TestSystemKeysEnforceScopesAndTenant(t *testing.T) {
 	begin(t)
 	s := assemble(t, 0)
-	c, other, all := s.as(shop), s.as(rival), s.as(owner)
+	c := s.as(shop)
+	other := s.as(rival)
+	all := s.as(owner)
 	mine, theirs := c.schedule("ann", `"delaySeconds":3600`), other.schedule("ann", `"delaySeconds":3600`)
 	require.NotEqual(t, mine.ID, theirs.ID, "a key of each tenant's own")
 	require.Equal(t, []string{"shop", "rival"}, []string{mine.Tenant, theirs.Tenant})
@@ -77,7 +79,9 @@ func TestSystemCommandLines(t *testing.T) {
 		t.Helper()
 		var out bytes.Buffer
 		cmd := exec.CommandContext(t.Context(), binary(t, name), args...)
-		cmd.Env, cmd.Stdout, cmd.Stderr = environ, &out, &out
+		cmd.Env = environ
+		cmd.Stdout = &out
+		cmd.Stderr = &out
 		if err := cmd.Run(); err != nil {
 			require.NotNil(t, cmd.ProcessState, err)
 		}

@@ -15,7 +15,9 @@ func (s *system) keys(args ...string) string {
 	s.t.Helper()
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(s.t.Context(), binary(s.t, "notifyq-api"), append([]string{"keys"}, args...)...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = s.environ, &out, &errs
+	cmd.Env = s.environ
+	cmd.Stdout = &out
+	cmd.Stderr = &errs
 	require.NoError(s.t, cmd.Run(), errs.String())
 	return strings.TrimSuffix(out.String(), "\n")
 }

@@ -35,10 +35,14 @@ func TestSystemNoisyTenantDoesNotFailOthers(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the memory of a process is read from /proc")
 	}
-	failed, stalled, lasts := 50_000, 1_000, 8*time.Second
+	failed := 50_000
+	stalled := 1_000
+	lasts := 8 * time.Second
 	full := os.Getenv(fullSizeVariable) != ""
 	if full {
-		failed, stalled, lasts = 1_000_000, 4_000, time.Minute
+		failed = 1_000_000
+		stalled = 4_000
+		lasts = time.Minute
 	}
 	db := dbtest.New(t)
 	fillFailed(t, db, "shop", failed)

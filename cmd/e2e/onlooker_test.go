@@ -81,7 +81,9 @@ func TestSystemSensitiveDataDoesNotLeak(t *testing.T) {
 	for mode, shows := range map[string]bool{"": false, "simple_protocol": true} {
 		t.Run("mode "+mode, func(t *testing.T) {
 			t.Parallel()
-			gateway, receiver, db := newGateway(t), newReceiver(t), dbtest.New(t)
+			gateway := newGateway(t)
+			receiver := newReceiver(t)
+			db := dbtest.New(t)
 			address, err := url.Parse(db.URL)
 			require.NoError(t, err)
 			password, _ := address.User.Password()

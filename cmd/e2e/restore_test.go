@@ -205,11 +205,14 @@ func (d *drill) replay(dir, text string, flags ...string) string {
 }
 
 func (d *drill) compare() {
-	got, accepted, keys := map[string]int{}, 0, map[string]bool{}
+	got := map[string]int{}
+	accepted := 0
+	keys := map[string]bool{}
 	texts := regexp.MustCompile(`"text": ?"((?:once|never)-\w+)"`)
 	for _, c := range d.gateway.seen("") {
 		require.False(d.t, keys[c.DeliveryKey], "a second call for %s", c.Recipient)
-		if keys[c.DeliveryKey] = true; !isRefused(c) {
+		keys[c.DeliveryKey] = true
+		if !isRefused(c) {
 			accepted++
 			for _, m := range texts.FindAllSubmatch(c.Payload, -1) {
 				got[string(m[1])]++

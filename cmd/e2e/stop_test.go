@@ -87,7 +87,9 @@ func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	for _, recipient := range recipients {
 		gateway.hold(recipient)
 	}
-	ann, last, once := c.schedule("ann"), c.schedule("last", `"maxAttempts":1`), c.schedule("once", `"onAmbiguous":"park"`)
+	ann := c.schedule("ann")
+	last := c.schedule("last", `"maxAttempts":1`)
+	once := c.schedule("once", `"onAmbiguous":"park"`)
 	first := s.worker() // only now, so that scheduling does not count against the first call's timeout
 	for _, recipient := range recipients {
 		gateway.awaits(recipient, 1)

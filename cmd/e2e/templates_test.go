@@ -30,7 +30,9 @@ func TestSystemTemplatesAndDigestsNeedNoGoCode(t *testing.T) {
 	sources["code/sms.tmpl"] = "Code {{.Data.code}}"
 	g := newGateway(t)
 	s := assemble(t, 0, append(g.settings(), templatesDir(t, sources), "PUBLIC_URL=https://notify.example")...)
-	worker, api, keys := s.worker(older), s.as(owner), 0
+	worker := s.worker(older)
+	api := s.as(owner)
+	keys := 0
 	post := func(api *caller, channel, recipient, members string) httpResponse {
 		keys++
 		return api.post("/notifications", fmt.Sprintf(`{"idempotencyKey":"k%d","channel":%q,"recipient":%q,%s}`, keys, channel, recipient, members))

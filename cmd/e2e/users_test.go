@@ -24,7 +24,9 @@ func TestSystemUsersWorkWithTheBinariesAlone(t *testing.T) {
 	}))
 	s := assemble(t, 1, append(newMailbox(t, func(string) string { return "" }, func(message []byte) { mails <- message }),
 		"USERS=true", "TEMPLATES_DIR="+dir, "PUBLIC_URL="+public, "CHANNELS=EMAIL", "API_KEYS="+apiKeys+","+key+":shop:schedule+read+operate+users")...)
-	app, operator, user := s.as(key), s.as(owner), "/users/"+id
+	app := s.as(key)
+	operator := s.as(owner)
+	user := "/users/" + id
 	put := func(address string) {
 		app.do(http.MethodPut, user, `{"name":"Ann","addresses":{"EMAIL":"`+address+`"}}`).want(http.StatusOK)
 	}

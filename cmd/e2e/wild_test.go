@@ -112,7 +112,8 @@ func (w *wild) live(ctx context.Context, h *habit) {
 	target := h.target
 	for ctx.Err() == nil {
 		next, served := w.ask(ctx, &client, h, target)
-		if target = next; !served {
+		target = next
+		if !served {
 			// Limit a rejected habit to 50 requests a second, so that the test does not just saturate the CPU.
 			select {
 			case <-time.After(time.Duration(h.clients) * 20 * time.Millisecond):
