@@ -47,7 +47,9 @@ func TestWorkerArchivesJobsBeforeDeletingThem(t *testing.T) {
 
 func TestArchiveStartsAFileEachDay(t *testing.T) {
 	t.Parallel()
-	dir, now, jobs := t.TempDir(), time.Unix(0, 0), make([]notifyq.ArchivedJob, 1)
+	dir := t.TempDir()
+	now := time.Unix(0, 0)
+	jobs := make([]notifyq.ArchivedJob, 1)
 	archive, err := newDirArchive(dir, func() time.Time { return now })
 	require.NoError(t, err)
 	for range 3 {

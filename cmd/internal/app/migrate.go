@@ -114,7 +114,8 @@ func upWhenThere(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) 
 		}
 		pause := timing.Backoff(tries, rand.Float64())
 		opts.Logger.WarnContext(ctx, "waiting for the database", "reason", explain(err), "retryInMs", pause.Milliseconds())
-		if timing.Sleep(ctx, pause); ctx.Err() != nil {
+		timing.Sleep(ctx, pause)
+		if ctx.Err() != nil {
 			return done, err
 		}
 	}

@@ -11,8 +11,12 @@ import (
 func (n *Node) reportsHandler() (http.Handler, error) {
 	s := n.cfg.Settings
 	cfg := s.Reports
-	cfg.Client, cfg.URL, cfg.Transport = n.client, s.ReportsURL(), provider.Transport(s)
-	cfg.Channels, cfg.Logger, cfg.OnSkip = s.Channels, n.log, n.metrics.CountSkippedReports
+	cfg.Client = n.client
+	cfg.URL = s.ReportsURL()
+	cfg.Transport = provider.Transport(s)
+	cfg.Channels = s.Channels
+	cfg.Logger = n.log
+	cfg.OnSkip = n.metrics.CountSkippedReports
 	cfg.ProviderChannels = s.VendorChannels()
 	return reports.New(cfg)
 }

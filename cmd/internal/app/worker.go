@@ -49,7 +49,9 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	w := &worker{pool: pool, log: log, providers: providers}
 	providers.Wrap(collector.InstrumentProvider)
 	w.cfg = workerConfig(s)
-	w.cfg.Providers, w.cfg.Logger, w.cfg.Client = providers.Channels, log, client
+	w.cfg.Providers = providers.Channels
+	w.cfg.Logger = log
+	w.cfg.Client = client
 	w.cfg.Settings = s.Compared(settings.RoleWorker)
 	w.cfg.AllowedRecipients, w.cfg.AllowedRecipientsByChannel = s.AllowedRecipients[""], map[notifyq.Channel][]string{}
 	for channel := range providers.Channels { // other lists are for other workers
