@@ -94,7 +94,8 @@ func budgetsCommand() command {
 				if err := s.needReason(ctx, reason); err != nil {
 					return err
 				}
-				if b.Reason = *reason; plain {
+				b.Reason = *reason
+				if plain {
 					return s.changeBudget(ctx, http.MethodDelete, args[1], "?reason="+url.QueryEscape(*reason), nil)
 				}
 				return s.setBudget(ctx, args[1], b, !given["reserve"])

@@ -147,7 +147,8 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
-	if c.header = response.Header; response.StatusCode/100 == 2 {
+	c.header = response.Header
+	if response.StatusCode/100 == 2 {
 		return response, nil
 	}
 	defer func() { _ = response.Body.Close() }()
@@ -180,7 +181,10 @@ func (c *client) refused(r *http.Request, response *http.Response, text []byte) 
 	}
 	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	if kind == "application/problem+json" && json.Unmarshal(text, &body) == nil {
-		p.code, p.detail, p.current, p.errors = body.Code, body.Detail, body.CurrentStatus, body.Errors
+		p.code = body.Code
+		p.detail = body.Detail
+		p.current = body.CurrentStatus
+		p.errors = body.Errors
 		c.noteWarning(text)
 	}
 	return p
@@ -289,7 +293,8 @@ func (s *session) allPages(ctx context.Context, path string, query url.Values) (
 		if _, err := s.get(ctx, path+"?"+query.Encode(), &page); err != nil {
 			return nil, err
 		}
-		if all = append(all, page.Items...); page.NextCursor == "" {
+		all = append(all, page.Items...)
+		if page.NextCursor == "" {
 			return all, nil
 		}
 		query.Set("cursor", page.NextCursor)

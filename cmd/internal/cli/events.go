@@ -43,7 +43,8 @@ func eventsCommand() command {
 				if err := s.needReason(ctx, reason); err != nil {
 					return err
 				}
-				if r.Reason = *reason; len(args) > 1 {
+				r.Reason = *reason
+				if len(args) > 1 {
 					return s.redriveEachEvent(ctx, args[1:], r.Reason)
 				}
 				return s.redriveEvents(ctx, r, *yes)
@@ -67,7 +68,8 @@ func (s *session) listEvents(ctx context.Context, endpoint string, all bool) err
 			return explainMissingRoute(err)
 		}
 		found = append(found, page.Items...)
-		if query.Set("cursor", page.NextCursor); page.NextCursor == "" || !all {
+		query.Set("cursor", page.NextCursor)
+		if page.NextCursor == "" || !all {
 			break
 		}
 	}

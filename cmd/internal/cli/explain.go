@@ -88,7 +88,8 @@ func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err e
 	if f.given == "" { // it is a job's ID
 		return nil, nil
 	}
-	if users, err = s.matchUsers(ctx, f.given, &f.tenant); f.job == nil {
+	users, err = s.matchUsers(ctx, f.given, &f.tenant)
+	if f.job == nil {
 		return users, err
 	}
 	for _, j := range f.jobs() {

@@ -125,7 +125,9 @@ func (f *fake) session(t *testing.T) (*session, *strings.Builder) {
 func (f *fake) call(t *testing.T, p Program) output {
 	t.Helper()
 	var out, err strings.Builder
-	p.Stdout, p.Stderr, p.followEvery = &out, &err, time.Microsecond
+	p.Stdout = &out
+	p.Stderr = &err
+	p.followEvery = time.Microsecond
 	p.at = func() time.Time { return testNow }
 	p.Environ = append([]string{"NOTIFYQ_URL=" + f.URL, "NOTIFYQ_API_KEY=" + testKey}, p.Environ...)
 	code := p.main(t.Context())

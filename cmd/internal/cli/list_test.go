@@ -17,7 +17,9 @@ func TestTailPrintsEachFailureOnce(t *testing.T) {
 	failed := func(id, at string) string {
 		return aJob(id, "FAILED", `"lastError":"550 no"`, `"failedAt":"2026-01-02T`+at+`Z"`)
 	}
-	a, b, c := failed("a", "03:01:00"), failed("b", "03:02:00"), failed("c", "03:03:00")
+	a := failed("a", "03:01:00")
+	b := failed("b", "03:02:00")
+	c := failed("c", "03:03:00")
 	api := newFake(t, map[string]string{"POST /notifications/search": page(b, a)})
 	for _, response := range []string{
 		page(c, b, a), `{"status":503,"code":"x","detail":"The database is unavailable."}`,

@@ -244,7 +244,9 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 		text, err := s.get(ctx, "/redrives/"+url.PathEscape(string(r.ID)), &now)
 		switch {
 		case err == nil:
-			*r, raw, misses = now, text, 0
+			*r = now
+			raw = text
+			misses = 0
 		case ctx.Err() == nil && (!isTemporary(err) || misses == followMisses):
 			s.showProgress("")
 			return err

@@ -68,7 +68,8 @@ func sendCommand() command {
 				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
 				}
-				if r.DelaySeconds = int64(*delay / time.Second); *delay < 0 || *delay%time.Second != 0 {
+				r.DelaySeconds = int64(*delay / time.Second)
+				if *delay < 0 || *delay%time.Second != 0 {
 					return usageError("-delay must be a whole number of seconds and not negative")
 				}
 				switch {

@@ -97,7 +97,9 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
 		}
 		return body
 	}
-	raw.Workers, raw.Holds, raw.Redrives = load("/workers", &d.workers), load("/holds", &d.holds), load("/redrives", &d.redrives)
+	raw.Workers = load("/workers", &d.workers)
+	raw.Holds = load("/holds", &d.holds)
+	raw.Redrives = load("/redrives", &d.redrives)
 	if s.json {
 		raw.Failures, raw.Endpoints = load("/failures", &struct{}{}), load("/webhook-endpoints", &struct{}{})
 	} else {
@@ -231,7 +233,9 @@ func (m *metrics) line() string {
 func (s *session) channelTable(h *health, workersKnown bool) {
 	rows := make([][]string, len(h.Channels))
 	for i, c := range h.Channels {
-		state, workers, oldest := "active", "-", ""
+		state := "active"
+		workers := "-"
+		oldest := ""
 		if workersKnown {
 			workers = number(c.Workers)
 		}

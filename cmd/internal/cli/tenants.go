@@ -68,7 +68,9 @@ func (l *storedLimits) cells() []string {
 }
 
 func limitCells(l *api.LimitValues) []string {
-	rate, backlog, horizon := "unlimited", "unlimited", "365d"
+	rate := "unlimited"
+	backlog := "unlimited"
+	horizon := "365d"
 	if l.RatePerSecond > 0 {
 		rate = strconv.FormatFloat(l.RatePerSecond, 'f', -1, 64) + "/s"
 	}
@@ -213,7 +215,8 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 	c := &limitsChange{Quotas: map[string]map[string]int64{}}
 	bind := func(name, usage, want string, parse func(text string) bool) {
 		flags.Func(name, usage, func(text string) error {
-			if c.given = true; !parse(strings.TrimSpace(text)) {
+			c.given = true
+			if !parse(strings.TrimSpace(text)) {
 				return errors.New("must be " + want)
 			}
 			return nil
@@ -245,7 +248,8 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 	})
 	flags.BoolFunc("count-copies", "make quotas count each cc and bcc address; -count-copies=false stops that", func(text string) error {
 		on, err := strconv.ParseBool(text)
-		if c.given, c.CountCopies = true, &on; err != nil {
+		c.given, c.CountCopies = true, &on
+		if err != nil {
 			return errors.New("must be true or false")
 		}
 		return nil

@@ -261,7 +261,8 @@ func (s *session) printProfile(p *person.Profile) {
 			if o.Fallback {
 				line += " fallback"
 			}
-			if line += ": " + lower(s.clocks(o.Text)); o.JobID != uuid.Nil {
+			line += ": " + lower(s.clocks(o.Text))
+			if o.JobID != uuid.Nil {
 				line += " Job " + o.JobID.String()
 			}
 			s.headline(colourOf(status), "  "+status, " "+line)
