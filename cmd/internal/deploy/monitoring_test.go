@@ -76,7 +76,9 @@ func TestReferenceMatchesMetrics(t *testing.T) {
 	var table strings.Builder
 	table.WriteString("| Metric | Type | Labels | Description |\n|---|---|---|---|\n")
 	for _, family := range regexp.MustCompile(`(?m)^# HELP (notifyq_\w+) (.+)\n# TYPE \w+ (\w+)$`).FindAllStringSubmatch(text, -1) {
-		name, help, kind := family[1], family[2], family[3]
+		name := family[1]
+		help := family[2]
+		kind := family[3]
 		series := name
 		if kind == "histogram" {
 			series += "_count"

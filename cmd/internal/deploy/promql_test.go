@@ -95,7 +95,9 @@ func (r registry) checkSelector(s selector) error {
 		return fmt.Errorf("there is no metric %s", s.metric)
 	}
 	for _, m := range s.matchers {
-		label, operator, value := m[0], m[1], m[2]
+		label := m[0]
+		operator := m[1]
+		value := m[2]
 		if slices.Contains(labelsOfPrometheus, label) {
 			continue
 		}
