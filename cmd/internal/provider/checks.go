@@ -23,7 +23,9 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 	withoutPayload := map[string]func(notifyq.Notification) error{}
 	for _, channel := range s.Channels {
 		c := channelChecks(s, channel)
-		cfg.Payloads[channel], cfg.Recipients[channel], validators[channel] = c.payload, c.recipient, c.notification
+		cfg.Payloads[channel] = c.payload
+		cfg.Recipients[channel] = c.recipient
+		validators[channel] = c.notification
 		emails[channel], withoutPayload[string(channel)] = c.isEmail, c.withoutPayload
 	}
 	core.RecordOf(&cfg).AcceptsRecipient = func(tenant, channel, recipient string) bool {
