@@ -63,7 +63,8 @@ func (s surface) addValues(name string, samples []any) {
 		s.addValues(name+"[]", items)
 	}
 	for member, values := range members {
-		if s.addValues(name+"."+member, values); len(values) < objects {
+		s.addValues(name+"."+member, values)
+		if len(values) < objects {
 			s.add(name+"."+member, "optional")
 		}
 	}

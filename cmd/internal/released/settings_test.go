@@ -17,7 +17,9 @@ func settingNames(t *testing.T) surface {
 	found := make(surface)
 	row := regexp.MustCompile(`(?m)^  ([A-Z_<>]+) +(\S+) +.* \((.*)\)$`)
 	for _, columns := range row.FindAllStringSubmatch(help.String(), -1) {
-		name, fallback, form := columns[1], columns[2], columns[3]
+		name := columns[1]
+		fallback := columns[2]
+		form := columns[3]
 		found.add(name, formWords(form)...)
 		if fallback != "-" {
 			found.add(name, "default "+fallback)
