@@ -24,7 +24,9 @@ const oauth = " PROVIDER=smtp SMTP_FROM=a@b.example SMTP_TOKEN_URL=https://h/tok
 
 func TestSettingCombinations(t *testing.T) {
 	t.Parallel()
-	worker, api, dev := Options{Role: RoleWorker}, Options{Role: RoleAPI}, Options{Role: RoleAPI, Dev: true}
+	worker := Options{Role: RoleWorker}
+	api := Options{Role: RoleAPI}
+	dev := Options{Role: RoleAPI, Dev: true}
 	for _, c := range []struct {
 		environ string
 		o       Options

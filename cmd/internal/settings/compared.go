@@ -66,7 +66,8 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 		return channel == medium || slices.ContainsFunc(names, func(name string) bool { return homeOf(KindOf(name)) == medium })
 	}
 	values := map[string]string{variable: strings.Join(s.FailoverOf(channel), ","), variable + tenantsSuffix: "", "PUBLIC_URL": s.PublicURL}
-	if values["USERS"] = ""; s.Users {
+	values["USERS"] = ""
+	if s.Users {
 		values["USERS"] = "true"
 	}
 	if role == RoleAPI && values[variable] == ProviderMock { // its default
@@ -93,7 +94,9 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 var identity = regexp.MustCompile(`_(FROM|DOMAIN|ACCOUNT_SID|PROJECT_ID|STREAM|CONFIGURATION_SET|TYPE|TOPIC|DEDUPLICATES)$`)
 
 func (s Settings) accountValues(provider string) map[string]string {
-	own, kind, prefix := s.Account(provider), KindOf(provider), ""
+	own := s.Account(provider)
+	kind := KindOf(provider)
+	prefix := ""
 	if isLabelled(provider) {
 		prefix = strings.ToUpper(strings.TrimSuffix(provider, kind))
 	}

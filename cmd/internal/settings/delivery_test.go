@@ -15,7 +15,9 @@ const resend = " RESEND_API_KEY=canary RESEND_FROM=a@b.example"
 
 func TestEachChannelHasAProvider(t *testing.T) {
 	t.Parallel()
-	worker, api, dev := Options{Role: RoleWorker}, Options{Role: RoleAPI}, Options{Role: RoleAPI, Dev: true}
+	worker := Options{Role: RoleWorker}
+	api := Options{Role: RoleAPI}
+	dev := Options{Role: RoleAPI, Dev: true}
 	for _, c := range []struct {
 		environ string
 		o       Options

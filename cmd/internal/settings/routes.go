@@ -30,7 +30,9 @@ func (s Settings) ProvidersOf(channel notifyq.Channel) []string {
 // WithOnly returns settings that have one channel, which uses only the named one of its providers.
 func (s Settings) WithOnly(channel notifyq.Channel, name string) Settings {
 	own := Own{Provider: name, Limits: cmp.Or(s.Routes[channel][name], s.Own[channel].Limits)}
-	s.Channels, s.Own, s.Routes = []notifyq.Channel{channel}, map[notifyq.Channel]Own{channel: own}, nil
+	s.Channels = []notifyq.Channel{channel}
+	s.Own = map[notifyq.Channel]Own{channel: own}
+	s.Routes = nil
 	return s
 }
 

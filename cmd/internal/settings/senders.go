@@ -74,7 +74,8 @@ func splitSenders(text string) (map[string][]string, error) {
 		if _, err := message.NewSenders(map[string][]string{"": allowed}); err != nil {
 			return nil, fmt.Errorf("has an entry in list %d that is not an email address or a domain", i+1)
 		}
-		if tenant = secrets.Clean(tenant); named || len(allowed) > 0 {
+		tenant = secrets.Clean(tenant)
+		if named || len(allowed) > 0 {
 			lists[tenant] = append(lists[tenant], allowed...)
 		}
 	}
