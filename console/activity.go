@@ -118,7 +118,8 @@ func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool
 			budget = pageScan
 		}
 		if err != nil || page.Next == "" || len(jobs) >= perPage || time.Since(started) >= budget {
-			if page.Jobs = jobs; len(jobs) >= perPage {
+			page.Jobs = jobs
+			if len(jobs) >= perPage {
 				page.ScannedTo = time.Time{}
 			}
 			for i := range jobs {

@@ -134,7 +134,8 @@ func (p *auditPage) load(req *request) error {
 		for i := range found {
 			p.Entries = append(p.Entries, auditRow{found[i]})
 		}
-		if p.Next = next; err != nil || !p.Short() || time.Since(started) >= longScan {
+		p.Next = next
+		if err != nil || !p.Short() || time.Since(started) >= longScan {
 			return err
 		}
 	}

@@ -64,7 +64,9 @@ func (s *site) eraseJobRecipient(req *request) error {
 	page := erasePage{formData: f, Who: maskedRecipient(job.Recipient), Scope: tenantScope(job.Tenant), tenant: &job.Tenant}
 	client := s.client.ForTenant(job.Tenant)
 	if job.Tenant == "" && req.viewer.Tenant == nil && req.holdsAllJobs(client, job.Recipient) {
-		client, page.Scope, page.tenant = s.client, "all tenants", nil // also scrubs the reasons for pauses and other global operations
+		client = s.client // also scrubs the reasons for pauses and other global operations
+		page.Scope = "all tenants"
+		page.tenant = nil
 	}
 	return req.erase(client, notifyq.EraseParams{Recipient: job.Recipient}, page)
 }

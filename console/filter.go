@@ -82,7 +82,8 @@ func (f *filter) URL(page string, pairs ...string) string {
 		query.Set(name, f.Get(name))
 	}
 	for ; len(pairs) > 1; pairs = pairs[2:] {
-		if query.Del(pairs[0]); pairs[1] != "" {
+		query.Del(pairs[0])
+		if pairs[1] != "" {
 			query.Set(pairs[0], pairs[1])
 		}
 	}

@@ -107,7 +107,10 @@ func TestTenantsGroupsPageHasOnlyItsGroups(t *testing.T) {
 	}
 	for i := range jobs {
 		n := &jobs[i]
-		n.IdempotencyKey, n.Channel, n.Recipient, n.Payload = n.Group, notifyq.ChannelEmail, "a@example.com", []byte(`{}`)
+		n.IdempotencyKey = n.Group
+		n.Channel = notifyq.ChannelEmail
+		n.Recipient = "a@example.com"
+		n.Payload = []byte(`{}`)
 	}
 	_, err := b.client.ScheduleMany(t.Context(), jobs)
 	require.NoError(t, err)

@@ -234,7 +234,9 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 	if revealed != nil {
 		page.reveal(revealed, req.w.Header())
 	} else {
-		page.Recipient, page.LastError, page.IdempotencyKey = maskedRecipient(page.Recipient), maskedText(page.LastError), mask.Key(page.IdempotencyKey, why.Job.Recipient)
+		page.Recipient = maskedRecipient(page.Recipient)
+		page.LastError = maskedText(page.LastError)
+		page.IdempotencyKey = mask.Key(page.IdempotencyKey, why.Job.Recipient)
 		page.Warning, page.Digest.Key = maskedText(page.Warning), mask.Key(page.Digest.Key, why.Job.Recipient)
 		page.User, page.CallerKey = mask.Key(page.User, why.Job.Recipient), mask.Key(page.CallerKey, why.Job.Recipient)
 	}
@@ -250,7 +252,9 @@ const maxPayloadShown = 256 << 10
 
 // reveal adds the message and the stored payload to the page.
 func (m *shownMessage) reveal(r *notifyq.Revealed, header http.Header) {
-	m.HasMessage, m.TemplateState, m.Notes = r.Message != nil, r.TemplateState, r.Notes
+	m.HasMessage = r.Message != nil
+	m.TemplateState = r.TemplateState
+	m.Notes = r.Notes
 	switch {
 	case !r.Job.ErasedAt.IsZero():
 	case r.Message == nil || bytes.Equal(r.Message, r.Payload):
@@ -262,11 +266,13 @@ func (m *shownMessage) reveal(r *notifyq.Revealed, header http.Header) {
 	var short shortMessage
 	channel, _, _ := strings.Cut(string(r.Job.Channel), ".") // a digest's summary is a valid email on every channel
 	if mail, err := mailpreview.Parse(r.Message); err == nil && !slices.Contains([]string{"SMS", "PUSH", "CHAT"}, channel) {
-		if m.Mail = &mail; mail.HTML != "" {
+		m.Mail = &mail
+		if mail.HTML != "" {
 			mailpreview.AllowFrame(header)
 		}
 	} else if len(r.Message) <= maxPayloadShown && json.Unmarshal(r.Message, &short) == nil && short != (shortMessage{}) {
-		if m.Short = &short; channel == "SMS" {
+		m.Short = &short
+		if channel == "SMS" {
 			short.Title = ""
 		}
 	}

@@ -33,7 +33,8 @@ func newLimitsForm(l notifyq.TenantLimits) limitsForm {
 	for _, c := range capFields(&l.Caps) {
 		set(c.Name, float64(*c.Value))
 	}
-	if f.Set("Exempt", strings.Join(l.Exempt, ", ")); l.CountCopies {
+	f.Set("Exempt", strings.Join(l.Exempt, ", "))
+	if l.CountCopies {
 		f.Set("CountCopies", "on")
 	}
 	for i, channel := range append(slices.Sorted(maps.Keys(l.Quotas)), "") {

@@ -29,7 +29,9 @@ func checkHealth(ctx context.Context, client *notifyq.Client, log *slog.Logger) 
 	health, err := client.Health(ctx, notifyq.HealthParams{})
 	logMissing(log, err)
 	o := &overview{Health: health, down: err != nil}
-	o.Holds.Unavailable, o.Workers.Unavailable, o.Endpoints.Unavailable = true, true, true
+	o.Holds.Unavailable = true
+	o.Workers.Unavailable = true
+	o.Endpoints.Unavailable = true
 	return o
 }
 

@@ -35,7 +35,10 @@ type tally struct {
 }
 
 func (t *tally) add(o *notifyq.Outcomes) {
-	t.Sent, t.Retried, t.Failed, t.DeadLettered = t.Sent+o.Sent, t.Retried+o.Retried, t.Failed+o.Failed, t.DeadLettered+o.DeadLettered
+	t.Sent += o.Sent
+	t.Retried += o.Retried
+	t.Failed += o.Failed
+	t.DeadLettered += o.DeadLettered
 	t.lagSum += o.MeanLate.Seconds() * float64(o.Sent+o.Retried+o.Failed+o.DeadLettered)
 	t.maxLag = max(t.maxLag, o.MostLate.Seconds())
 }
