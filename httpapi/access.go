@@ -50,7 +50,10 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 	case !id.AllTenants && (e.allTenants || e.sharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available()):
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
-	c.client, c.actor, c.allTenants, c.actsForTenants = a.cfg.Client, id.Actor, id.AllTenants, id.allows(ScopeTenants)
+	c.client = a.cfg.Client
+	c.actor = id.Actor
+	c.allTenants = id.AllTenants
+	c.actsForTenants = id.allows(ScopeTenants)
 	c.changesUsers = id.allows(ScopeUsers)
 	c.listsUsers = id.allows(ScopeRead) && id.allows(ScopeUsers)
 	if !id.AllTenants {
@@ -191,7 +194,8 @@ func requireReason(reason string, body []byte) error {
 					return nil
 				}
 			case "reason":
-				if reason = d.text("reason", value); d.err() != nil {
+				reason = d.text("reason", value)
+				if d.err() != nil {
 					return nil
 				}
 			}

@@ -9,7 +9,9 @@ import (
 
 func TestAuditLogAndTenantsOverHTTP(t *testing.T) {
 	t.Parallel()
-	s, operator, acme := serve(t, manyKeys(t)), bearer(allSystem), bearer(acmeAll)
+	s := serve(t, manyKeys(t))
+	operator := bearer(allSystem)
+	acme := bearer(acmeAll)
 	s.do(t, http.MethodPut, "/tenants/acme/limits", `{"paused":true,"reason":"unpaid"}`, operator...)
 	s.do(t, http.MethodPut, "/tenants/bolt/limits", `{"weight":2}`, operator...)
 	for _, path := range []string{"/audit-log", "/tenants"} {

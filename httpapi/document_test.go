@@ -33,7 +33,9 @@ import (
 
 func everything(c *standalone.Config) {
 	ok := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })
-	c.Health, c.Metrics, c.Demo = ok, ok, ok
+	c.Health = ok
+	c.Metrics = ok
+	c.Demo = ok
 }
 
 // usersRoute matches the patterns of package users/api, which are disabled in these tests.

@@ -57,7 +57,9 @@ func (a *apiHandler) endpointOf(r *route.Route) endpoint {
 			return reply{body: body, sent: r.Download}, file.End(ctx, err)
 		},
 	}
-	e.slow, e.transfer, e.also = r.Slow, r.Download, r.Also
+	e.slow = r.Slow
+	e.transfer = r.Download
+	e.also = r.Also
 	for _, p := range r.Query {
 		e.query = append(e.query, parameter{p.Name, p.Doc, p.Schema})
 	}

@@ -53,7 +53,9 @@ func serveEverything(t *testing.T, memory int64) fullServer {
 		require.NoError(t, err)
 		c.Demo, err = demo.NewReceiver(db.Pool, demo.ReceiverConfig{Schema: db.Schema})
 		require.NoError(t, err)
-		c.Users, c.Console, c.MaxMemoryBytes = s.people, store.NewConsoleSessions(db.Pool, db.Schema), memory
+		c.Users = s.people
+		c.Console = store.NewConsoleSessions(db.Pool, db.Schema)
+		c.MaxMemoryBytes = memory
 	})
 	return s
 }
@@ -262,7 +264,9 @@ func (s fullServer) measure(r *http.Request) (status, allocated int) {
 func TestSystemDecodingAllocatesAFewTimesTheBody(t *testing.T) {
 	const size, most = 120 << 10, 10
 	s := serveEverything(t, 0)
-	request, document, tried := s.caller(t), s.serves.OpenAPI(), 0
+	request := s.caller(t)
+	document := s.serves.OpenAPI()
+	tried := 0
 	allocated := func(pattern, body string) int {
 		status, n := s.measure(request(pattern, strings.NewReader(body)))
 		require.NotContains(t, []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusRequestEntityTooLarge}, status, pattern)

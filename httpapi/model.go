@@ -37,7 +37,8 @@ func (d modelDecoder) fields(whole, prefix string, object []byte, into reflect.V
 	known := map[string]reflect.StructField{}
 	for _, f := range reflect.VisibleFields(into.Type()) {
 		if name, options, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
-			if known[name] = f; options == "" {
+			known[name] = f
+			if options == "" {
 				own.required = append(own.required, name)
 			}
 		}
@@ -130,7 +131,8 @@ func (d modelDecoder) array(field string, array []byte, tag reflect.StructTag, i
 	for value := range elements(array) {
 		i := into.Len()
 		into.Set(reflect.Append(into, reflect.Zero(into.Type().Elem())))
-		if d.value(fmt.Sprintf("%s[%d]", field, i), value, tag, into.Index(i)); len(d.broken) > faults {
+		d.value(fmt.Sprintf("%s[%d]", field, i), value, tag, into.Index(i))
+		if len(d.broken) > faults {
 			return
 		}
 	}

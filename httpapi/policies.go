@@ -314,7 +314,8 @@ func decodeObjects[Model, T any](d *decoder, field string, array []byte, most in
 		if item.object(value) {
 			items = append(items, decode(&item, value))
 		}
-		if d.broken = append(d.broken, item.broken...); item.broken != nil {
+		d.broken = append(d.broken, item.broken...)
+		if item.broken != nil {
 			break
 		}
 	}

@@ -10,7 +10,9 @@ import (
 
 func TestTenantKeyChangesOnlyItsPolicyOverride(t *testing.T) {
 	t.Parallel()
-	s, operator, acme := serve(t, manyKeys(t)), bearer(allSystem), bearer(acmeAll)
+	s := serve(t, manyKeys(t))
+	operator := bearer(allSystem)
+	acme := bearer(acmeAll)
 	const news = "/policies/news"
 	stored := s.do(t, http.MethodPut, news, `{"limits":[{"max":2.0,"windowSeconds":60,"channel":"sms","drop":true}],"essential":null,
 		"fallbackOnUndeliveredSeconds":90,"expireAfterSeconds":600,

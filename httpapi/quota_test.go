@@ -230,7 +230,9 @@ func TestSystemOneConnectionIsEnough(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	cfg := db.Pool.Config().Copy()
-	cfg.MaxConns, cfg.MinConns, cfg.MinIdleConns = 1, 0, 0
+	cfg.MaxConns = 1
+	cfg.MinConns = 0
+	cfg.MinIdleConns = 0
 	s := serveOn(t, withPool(db, poolOf(t, cfg)), func(c *standalone.Config) { c.PoolSize, c.Timeout = 1, time.Minute })
 	id := s.made(t, "first", "ok", "delaySeconds", "60")
 	var all sync.WaitGroup

@@ -199,7 +199,9 @@ func cells() (all []cell) {
 // prepare creates the cell's job or redrive.
 func (c *cell) prepare(t *testing.T, s *server, i int) {
 	t.Helper()
-	id, key, recipient := nobodysID, "k"+strconv.Itoa(i), "invalid"+strconv.Itoa(i)
+	id := nobodysID
+	key := "k" + strconv.Itoa(i)
+	recipient := "invalid" + strconv.Itoa(i)
 	if by := map[string]string{"own": keyNamed[c.key].own, "theirs": keyNamed[c.key].theirs}[c.job]; by != "" {
 		text := body("idempotencyKey", strconv.Quote(key), "recipient", strconv.Quote(recipient))
 		if c.method == http.MethodDelete || strings.Contains(c.route, "/cancel") || strings.HasSuffix(c.route, "/send-now") {

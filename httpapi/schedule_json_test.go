@@ -314,7 +314,9 @@ func TestOptionsReplayAcrossGoHTTPAndSQL(t *testing.T) {
 		{notifyq.Notification{Group: "g", TimeZone: "UTC", User: "é/1"}, []string{"timeZone", `"UTC"`, "user", `"é/1"`}},
 		{notifyq.Notification{Group: "g", Digest: &notifyq.Digest{Key: "é", Window: time.Hour}}, []string{"digest", `{"key":"é","windowSeconds":3600}`}},
 	} {
-		c.n.Channel, c.n.Recipient, c.n.Payload = "EMAIL", "ann@example.test", payload
+		c.n.Channel = "EMAIL"
+		c.n.Recipient = "ann@example.test"
+		c.n.Payload = payload
 		viaGo := func(t *testing.T, _ string) string {
 			t.Helper()
 			scheduled, err := s.client.Schedule(t.Context(), c.n)

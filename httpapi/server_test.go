@@ -77,7 +77,9 @@ func serveOn(t *testing.T, db *dbtest.DB, change func(*standalone.Config)) *serv
 	require.NoError(t, err)
 	listening := httptest.NewServer(handler)
 	t.Cleanup(listening.Close)
-	s.url, s.http, s.serves = listening.URL, listening.Client(), handler
+	s.url = listening.URL
+	s.http = listening.Client()
+	s.serves = handler
 	return s
 }
 

@@ -200,7 +200,8 @@ type suppressionRequest struct {
 
 // decodeSuppressionRequest accepts the members that d's model has.
 func (a *apiHandler) decodeSuppressionRequest(d decoder, body []byte) (r suppressionRequest, err error) {
-	if d.whole = "body"; !d.object(body) {
+	d.whole = "body"
+	if !d.object(body) {
 		return r, d.err()
 	}
 	var given []string

@@ -11,7 +11,9 @@ import (
 
 func TestTenantKeyManagesOnlyItsSuppressions(t *testing.T) {
 	t.Parallel()
-	s, operator, acme := serve(t, manyKeys(t)), bearer(allSystem), bearer(acmeAll)
+	s := serve(t, manyKeys(t))
+	operator := bearer(allSystem)
+	acme := bearer(acmeAll)
 	const ann = `{"channel":"email","address":" Ann@Example.com"`
 	own := s.post(t, "/suppressions", ann+`,"reason":"Bounce"}`, acme...).object(t)
 	require.Subset(t, own, map[string]any{"tenant": "acme", "channel": "EMAIL", "address": "ann@example.com", "type": "bounce", "expiresAt": nil})

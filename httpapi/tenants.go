@@ -74,7 +74,10 @@ func (a *apiHandler) defaultLimitEndpoints(body *bodyType) []endpoint {
 	set := route("set", http.MethodPut, "Replace the default limits", "Omitted limits are removed. paused and exempt must not be set.", a.changeLimits)
 	update := route("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", a.changeLimits)
 	remove := route("delete", http.MethodDelete, "Remove the default limits", "Tenants keep their own limits.", deleteLimits)
-	get.scope, set.body, update.body, remove.query = ScopeRead, body, body, limitsReason()
+	get.scope = ScopeRead
+	set.body = body
+	update.body = body
+	remove.query = limitsReason()
 	return []endpoint{get, set, update, remove}
 }
 
@@ -260,7 +263,8 @@ func (r ruleDecoder) decodeQuotas(d *decoder, object []byte, quotas map[notifyq.
 		if value[0] != 'n' && item.object(value) {
 			quotas[channel] = decodeQuota(&item, value, quotas[channel])
 		}
-		if d.broken = append(d.broken, item.broken...); item.broken != nil {
+		d.broken = append(d.broken, item.broken...)
+		if item.broken != nil {
 			return // reporting every channel would let a request cause a larger response
 		}
 	}

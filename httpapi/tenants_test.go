@@ -12,7 +12,9 @@ import (
 
 func TestTenantLimitsOverHTTP(t *testing.T) {
 	t.Parallel()
-	s, operator, acme := serve(t, manyKeys(t)), bearer(allSystem), bearer(acmeAll)
+	s := serve(t, manyKeys(t))
+	operator := bearer(allSystem)
+	acme := bearer(acmeAll)
 	const path = "/tenants/acme/limits"
 	s.do(t, http.MethodPut, "/tenants/bolt/limits", `{"paused":true}`, operator...)
 	s.do(t, http.MethodPut, path, `{"paused":true}`, operator...)
@@ -114,7 +116,10 @@ func TestResourcesAcceptTheirOwnResponse(t *testing.T) {
 		written := s.do(t, c.method, c.path, text)
 		require.Equal(t, http.StatusOK, written.status, string(written.body))
 		want, got := before.object(t), written.object(t)
-		want["updatedAt"], got["updatedAt"], want["warning"], got["warning"] = nil, nil, nil, nil
+		want["updatedAt"] = nil
+		got["updatedAt"] = nil
+		want["warning"] = nil
+		got["warning"] = nil
 		require.Equal(t, want, got)
 		s.do(t, c.method, c.path, `{"updatedat":null,`+text[1:]).requireFault(t, "body")
 		other := s.do(t, c.method, c.other, strings.ReplaceAll(text, "FAX", "EMAIL"))

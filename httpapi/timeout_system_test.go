@@ -29,7 +29,11 @@ func TestSystemSlowValidationIsNotBlamedOnTheDatabase(t *testing.T) {
 	require.NoError(t, err)
 	id, err := slow.StoreContent(t.Context(), "news")
 	require.NoError(t, err)
-	s := serveOn(t, db, func(c *standalone.Config) { c.Client, c.Timeout, c.PoolSize = slow, timeout, 1 })
+	s := serveOn(t, db, func(c *standalone.Config) {
+		c.Client = slow
+		c.Timeout = timeout
+		c.PoolSize = 1
+	})
 	plain, referring := body("channel", `"EMAIL"`), body("channel", `"EMAIL"`, "payload", `{"html":{"$contentRef":"`+id+`"}}`)
 	requests := [][2]string{ // only one of the last three gets the connection slot
 		{"/notifications", plain},

@@ -19,7 +19,10 @@ const (
 
 func TestWebhookEndpointIsVisibleOnlyToItsTenant(t *testing.T) {
 	t.Parallel()
-	s, acme, other, system := serve(t, manyKeys(t)), bearer(acmeAll), bearer(otherAll), bearer(allSystem)
+	s := serve(t, manyKeys(t))
+	acme := bearer(acmeAll)
+	other := bearer(otherAll)
+	system := bearer(allSystem)
 	created := s.post(t, hooksPath, crmHook, acme...).object(t)
 	require.Contains(t, created["secret"], "whsec_")
 	s.post(t, hooksPath, crmHook, acme...).requireProblem(t, http.StatusConflict, "name_taken")
