@@ -20,7 +20,9 @@ func ring(t *testing.T, keys ...string) *Ring {
 }
 
 func TestRotation(t *testing.T) {
-	before, during, after := ring(t, key(1)), ring(t, key(2), key(1)), ring(t, key(2))
+	before := ring(t, key(1))
+	during := ring(t, key(2), key(1))
+	after := ring(t, key(2))
 	sealed := before.Seal([]byte("secret"), "row")
 	require.NotContains(t, string(sealed), "secret")
 	_, _, err := after.Open(sealed, "row")
