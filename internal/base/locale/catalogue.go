@@ -141,7 +141,8 @@ func (c *Catalogue) In(wanted ...string) Words {
 	w, rest := Words{catalogue: c}, slices.Collect(maps.Keys(cmp.Or(c, builtIn()).languages))
 	for _, tag := range wanted {
 		for i := Nearest(tag, rest); i >= 0; i = Nearest(tag, rest) {
-			if w.tags = append(w.tags, rest[i]); !strings.Contains(rest[i], "-") {
+			w.tags = append(w.tags, rest[i])
+			if !strings.Contains(rest[i], "-") {
 				break
 			}
 			rest[i] = ""

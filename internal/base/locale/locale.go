@@ -47,7 +47,9 @@ func IsLanguage(suffix string) bool {
 // case, with - or _. It does not use x/text's matcher, which offers Russian to a reader of Ukrainian.
 func Nearest(wanted string, available []string) int {
 	wanted = normalize(wanted)
-	best, bestScore, spoken := -1, 0, spokenAs(wanted)
+	best := -1
+	bestScore := 0
+	spoken := spokenAs(wanted)
 	for i, tag := range available {
 		score := 0
 		if tag = normalize(tag); tag == "" {
