@@ -102,7 +102,10 @@ func (f *FullLook) Record(sent time.Time, full bool, err error) {
 		f.last, f.took = time.Now(), time.Since(sent)
 		f.failed, f.untested = err != nil, err != nil
 	case full:
-		f.last, f.took, f.failed, f.untested = time.Now(), 0, true, true
+		f.last = time.Now()
+		f.took = 0
+		f.failed = true
+		f.untested = true
 	case err == nil:
 		f.untested = false
 	case f.failed:
