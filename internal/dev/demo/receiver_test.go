@@ -171,7 +171,9 @@ func TestSignatureIsChecked(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	r := newReceiver(t, db, secretNew, secretOld)
-	id, body, now := uuid.NewString(), `{"a":1.0}`, time.Now()
+	id := uuid.NewString()
+	body := `{"a":1.0}`
+	now := time.Now()
 	for what, req := range map[string]*http.Request{
 		"unsigned":          post(id, body),
 		"another secret":    post(id, body, signed(t, now, body, "whsec_"+base64.StdEncoding.EncodeToString([]byte(strings.Repeat("x", 32))))),
