@@ -81,7 +81,8 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 		case strings.HasPrefix(base, "."):
 			continue
 		case ext == ".tmpl" || ext == ".json":
-			if source, _ = fs.ReadFile(fsys, name); ext == ".tmpl" && !strings.HasPrefix(base, "layout.") {
+			source, _ = fs.ReadFile(fsys, name)
+			if ext == ".tmpl" && !strings.HasPrefix(base, "layout.") {
 				d.files[name] = nil
 			}
 		case !entry.Type().IsRegular() && strings.Count(name, "/") < maxDepth:
@@ -94,7 +95,8 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 // showPreview renders one file, or shows why it is broken.
 func (p *page) showPreview(d *directory, selected string, digest bool) {
 	v := &preview{Files: d.files, Selected: selected, Digest: digest, Version: d.checksum}
-	if p.Preview = v; selected == "" && len(v.Files) > 0 {
+	p.Preview = v
+	if selected == "" && len(v.Files) > 0 {
 		v.Selected = slices.Min(slices.Collect(maps.Keys(v.Files)))
 	}
 	if _, listed := v.Files[v.Selected]; !listed {
@@ -106,9 +108,11 @@ func (p *page) showPreview(d *directory, selected string, digest bool) {
 		return
 	}
 	channel, payload, err := sample.Of(d.set)(v.Selected, digest)
-	if v.Renders = channel != ""; err == nil {
+	v.Renders = channel != ""
+	if err == nil {
 		p.Content = parse(notifyq.Delivery{Channel: notifyq.Channel(channel), Payload: payload})
-		if p.Payload = truncate(string(payload), maxPayloadRunes); p.Content == (content{}) { // chats and inbox items look like a push message
+		p.Payload = truncate(string(payload), maxPayloadRunes)
+		if p.Content == (content{}) { // chats and inbox items look like a push message
 			p.Content.Push = ifValid(message.ParsePush(payload))
 		}
 	} else if !strings.Contains(fmt.Sprint(v.Files[v.Selected]), err.Error()) {
