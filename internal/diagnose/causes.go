@@ -536,7 +536,8 @@ func describeSuppressed(s *jobState) Cause {
 
 func describeDigested(s *jobState) Cause {
 	c := Cause{Text: "The job was included in digest " + s.Job.DigestID.String() + " at " + formatTime(s.Job.FinishedAt) + " and is not sent separately."}
-	if c.JobID = s.Job.DigestID; s.related == nil {
+	c.JobID = s.Job.DigestID
+	if s.related == nil {
 		c.Text += " The digest is no longer stored."
 		return c
 	}

@@ -42,12 +42,19 @@ func dueJob() *jobState {
 }
 
 func waitingFor(what string) func(*jobState) {
-	return func(s *jobState) { s.Job.WaitsFor, s.Job.NextAttemptAt, s.Job.FallbackFor = what, later, relatedID }
+	return func(s *jobState) {
+		s.Job.WaitsFor = what
+		s.Job.NextAttemptAt = later
+		s.Job.FallbackFor = relatedID
+	}
 }
 
 func endedAs(status int16, reason string) func(*jobState) {
 	return func(s *jobState) {
-		s.Job.Status, s.Job.Reason, s.Job.ErrorCode, s.Job.AttemptCount = status, reason, "stop", 3
+		s.Job.Status = status
+		s.Job.Reason = reason
+		s.Job.ErrorCode = "stop"
+		s.Job.AttemptCount = 3
 	}
 }
 
@@ -126,7 +133,9 @@ var ownCauses = map[CauseCode]causeCase{
 	},
 	CauseCancelled: {
 		func(s *jobState) {
-			s.Job.Status, s.Job.Reason, s.What = store.StatusCancelled, "secret reason", "cancel"
+			s.Job.Status = store.StatusCancelled
+			s.Job.Reason = "secret reason"
+			s.What = "cancel"
 		},
 		"The job was cancelled at {now}.", "", "",
 	},
@@ -136,7 +145,9 @@ var ownCauses = map[CauseCode]causeCase{
 	},
 	CauseDigested: {
 		func(s *jobState) {
-			s.Job.Status, s.Job.DigestID, s.related = store.StatusCancelled, relatedID, &store.Job{ID: relatedID}
+			s.Job.Status = store.StatusCancelled
+			s.Job.DigestID = relatedID
+			s.related = &store.Job{ID: relatedID}
 		},
 		"The job was included in digest {related} at {now} and is not sent separately. The digest has not been sent yet.",
 		"Check the digest's status.", "notifyq explain {related}",

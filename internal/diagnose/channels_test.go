@@ -32,7 +32,8 @@ func TestLagReadsOnlyTheLimitsOfTheLongestWaits(t *testing.T) {
 				f := store.Backlog{Flow: store.Flow{Tenant: strconv.Itoa(i)}, Channel: "EMAIL", Lag: time.Duration(i) * time.Second}
 				f.Truncated = c.truncated && i == 20
 				held[store.Scope{Kind: store.ScopeTenant, Tenant: f.Tenant}] = i > tenants-c.held
-				if all = append(all, f); i <= 10 {
+				all = append(all, f)
+				if i <= 10 {
 					f.Channel = "SMS"
 					all = append(all, f)
 				}

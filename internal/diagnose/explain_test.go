@@ -121,14 +121,18 @@ func TestCausesAreOrderedByImportance(t *testing.T) {
 		"a paused group has no position":      {func(s *jobState) { s.PausedAt, s.groupPausedAt = now, now }, []CauseCode{CauseGroupPaused, CauseChannelPaused}},
 		"a deferred group has no due time": {
 			func(s *jobState) {
-				s.groupPausedAt, s.Job.WaitsFor, s.Job.NextAttemptAt = now, store.WaitsForGroup, later
+				s.groupPausedAt = now
+				s.Job.WaitsFor = store.WaitsForGroup
+				s.Job.NextAttemptAt = later
 			},
 			[]CauseCode{CauseGroupPaused},
 		},
 		"a cancellation replaces a pause": {func(s *jobState) { s.PausedAt, s.cancelRequested = now, true }, []CauseCode{CauseCancelling}},
 		"a cancellation replaces the tenant's limits": {
 			func(s *jobState) {
-				s.limits.PausedAt, s.delay.Quota, s.cancelRequested = now, &tenant.Period{End: later}, true
+				s.limits.PausedAt = now
+				s.delay.Quota = &tenant.Period{End: later}
+				s.cancelRequested = true
 			},
 			[]CauseCode{CauseCancelling},
 		},
@@ -136,7 +140,11 @@ func TestCausesAreOrderedByImportance(t *testing.T) {
 			func(s *jobState) { s.Job.ExpiresAt, s.delay.Quota = now, &tenant.Period{End: later} }, []CauseCode{CauseExpired},
 		},
 		"expiry precedes the tenant's pause": {
-			func(s *jobState) { s.Job.ExpiresAt, s.limits.PausedAt, s.PausedAt = now, now, now },
+			func(s *jobState) {
+				s.Job.ExpiresAt = now
+				s.limits.PausedAt = now
+				s.PausedAt = now
+			},
 			[]CauseCode{CauseExpired, CauseTenantPaused, CauseChannelPaused},
 		},
 		"a paused tenant's rate is irrelevant": {func(s *jobState) { s.limits.PausedAt, s.delay.RateUntil = now, later }, []CauseCode{CauseTenantPaused}},

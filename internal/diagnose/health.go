@@ -158,7 +158,9 @@ func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
 	p = Problem{Level: LevelWarning, Channel: c.Name, Count: c.Due, Since: s.now.Add(-c.Lag)}
 	switch {
 	case !c.PausedAt.IsZero():
-		p.Code, p.Since, p.Text = ProblemChannelPaused, c.PausedAt, pausedText(c)
+		p.Code = ProblemChannelPaused
+		p.Since = c.PausedAt
+		p.Text = pausedText(c)
 		p.Advice = resumeChannel(cmp.Or(c.PausedWith, name))
 	case workers.running == 0 && c.Due > 0 && s.workersKnown():
 		p.Code, p.Level = ProblemNoWorker, LevelCritical
@@ -174,7 +176,9 @@ func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
 		p.Text, p.JobID = providerFailingText(name), workers.failedJob
 		p.Do = "Check your provider credentials and account, then the provider's status page."
 	case c.ReadyLag >= s.LagWarning:
-		p.Code, p.Level, p.Since = ProblemChannelLagging, s.lagLevel(c.ReadyLag), s.now.Add(-c.ReadyLag)
+		p.Code = ProblemChannelLagging
+		p.Level = s.lagLevel(c.ReadyLag)
+		p.Since = s.now.Add(-c.ReadyLag)
 		p.Text, p.Do = name+" is lagging.", "Check for busy workers or a slow provider."
 	case c.Lag >= s.LagWarning:
 		p.Code, p.Text = ProblemJobsHeld, "Throttling or a failing recipient is delaying some "+name+" jobs."
@@ -401,10 +405,14 @@ func (s *snapshot) failureProblems() (all []Problem) {
 // would requeue.
 func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 	p := Problem{Code: ProblemJobsFailed, Level: LevelWarning, Channel: kind.Channel, Status: kind.Status, Error: kind.Error}
-	ambiguous, redrivable, others := false, 0, 0
+	ambiguous := false
+	redrivable := 0
+	others := 0
 	for _, f := range rows {
 		if !f.Covered {
-			p.Count, p.Since, p.JobID = p.Count+1, earliest(p.Since, f.EndedAt), cmp.Or(p.JobID, f.ID)
+			p.Count++
+			p.Since = earliest(p.Since, f.EndedAt)
+			p.JobID = cmp.Or(p.JobID, f.ID)
 		}
 	}
 	since := p.Since.UTC().Truncate(time.Second)
@@ -442,7 +450,8 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 
 func (s *snapshot) eventProblems() (all []Problem) {
 	add := func(applies bool, p Problem) {
-		if p.Level = LevelWarning; applies {
+		p.Level = LevelWarning
+		if applies {
 			all = append(all, p)
 		}
 	}
@@ -519,10 +528,14 @@ func (s *snapshot) webhookProblems() []Problem {
 		p := Problem{Level: LevelWarning, Tenant: e.Tenant, Endpoint: e.Name}
 		switch disabled := !e.DisabledAt.IsZero(); {
 		case disabled && e.Reason != disabledManually:
-			p.Code, p.Since, p.Text = ProblemEndpointDisabled, e.DisabledAt, endpointDisabledText(e.Name)
+			p.Code = ProblemEndpointDisabled
+			p.Since = e.DisabledAt
+			p.Text = endpointDisabledText(e.Name)
 			p.Do, p.Command = "Enable the endpoint once it has recovered.", command(e.Name, "webhooks", "enable")
 		case !disabled && e.Failures >= repeatedFailures:
-			p.Code, p.Since, p.Do = ProblemEventsFailing, e.FailingSince, "Check the errors in its delivery log."
+			p.Code = ProblemEventsFailing
+			p.Since = e.FailingSince
+			p.Do = "Check the errors in its delivery log."
 			p.Text = endpointFailingText(e.Name, e.Failures)
 		default:
 			continue

@@ -38,7 +38,10 @@ func HoldFromRow(r *store.HoldRow) Hold {
 // forTenant removes what a shared hold reveals about other tenants: its extent, its cause and the job that caused it.
 func (h Hold) forTenant(tenant string) Hold {
 	if h.AllTenants {
-		h.AllTenants, h.Tenant, h.Cause, h.JobID = false, tenant, "", uuid.Nil
+		h.AllTenants = false
+		h.Tenant = tenant
+		h.Cause = ""
+		h.JobID = uuid.Nil
 	}
 	return h
 }

@@ -154,7 +154,9 @@ func (s *snapshot) hookProblems() (all []Problem) {
 		p := Problem{Code: ProblemUnresolved, Level: LevelWarning, Channel: w.channel, JobID: w.job}
 		p.Text, p.Advice = w.channel+" jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", checkResolve
 		if w.hook == store.HookPrepare {
-			p.Code, p.Text, p.Advice = ProblemUnrendered, w.channel+" jobs are waiting, because a worker cannot render their templates.", checkPrepare
+			p.Code = ProblemUnrendered
+			p.Text = w.channel + " jobs are waiting, because a worker cannot render their templates."
+			p.Advice = checkPrepare
 		}
 		if w.missing {
 			p.Level = LevelCritical

@@ -99,7 +99,9 @@ func (r *reputationRule) alarms(scopes []store.Reputation) (all []Problem) {
 }
 
 func (r *reputationRule) describe(p Problem, scope *store.Reputation, percent float64) Problem {
-	p.Tenant, p.Group, p.Category = *scope.Tenant, *cmp.Or(scope.Group, new("")), *cmp.Or(scope.Category, new(""))
+	p.Tenant = *scope.Tenant
+	p.Group = *cmp.Or(scope.Group, new(""))
+	p.Category = *cmp.Or(scope.Category, new(""))
 	jobs, base := p.Channel+" jobs of the default tenant", "sent"
 	if p.Tenant != "" {
 		jobs = p.Channel + ` jobs of tenant "` + p.Tenant + `"`

@@ -256,7 +256,9 @@ func (s *jobState) primaryAccepted() bool {
 }
 
 func describeFallback(s *jobState) Cause {
-	job, p, text := &s.Job, s.related, s.fallbackFor()
+	job := &s.Job
+	p := s.related
+	text := s.fallbackFor()
 	// Only a worker that has seen the deadline changes a fallback that still waits.
 	postponed := s.primaryIs(store.StatusPending) && job.Updated.After(job.Created)
 	switch {

@@ -22,24 +22,36 @@ func withFallback(s *jobState) {
 
 // asFallback makes the job the waiting fallback of a pending primary, on a paused channel without a worker.
 func asFallback(s *jobState) {
-	s.Job.FallbackFor, s.Job.WaitsFor, s.Job.NextAttemptAt, s.Job.Created = relatedID, store.WaitsForFallback, later, now
-	s.related, s.Workers, s.PausedAt = &store.Job{ID: relatedID}, nil, now
+	s.Job.FallbackFor = relatedID
+	s.Job.WaitsFor = store.WaitsForFallback
+	s.Job.NextAttemptAt = later
+	s.Job.Created = now
+	s.related = &store.Job{ID: relatedID}
+	s.Workers = nil
+	s.PausedAt = now
 }
 
 func asDigested(s *jobState) {
-	s.Job.Status, s.Job.DigestID, s.Job.DigestWindow, s.related = store.StatusCancelled, relatedID, time.Hour, &store.Job{ID: relatedID}
+	s.Job.Status = store.StatusCancelled
+	s.Job.DigestID = relatedID
+	s.Job.DigestWindow = time.Hour
+	s.related = &store.Job{ID: relatedID}
 }
 
 func asItem(waitsFor string) change {
 	return func(s *jobState) {
-		s.Job.DigestWindow, s.Job.WaitsFor, s.Job.NextAttemptAt = time.Hour, waitsFor, later
+		s.Job.DigestWindow = time.Hour
+		s.Job.WaitsFor = waitsFor
+		s.Job.NextAttemptAt = later
 	}
 }
 
 // relatedEnded ends the related job, which gives the request its outcome unless that is empty.
 func relatedEnded(status int16, reason, outcome string) change {
 	return func(s *jobState) {
-		s.related.Status, s.related.Reason, s.related.WaitsFor = status, reason, ""
+		s.related.Status = status
+		s.related.Reason = reason
+		s.related.WaitsFor = ""
 		s.request = store.Request{Outcome: outcome, DecidedBy: relatedID}
 	}
 }
@@ -58,11 +70,15 @@ func dueNow(s *jobState)       { s.Job.NextAttemptAt = now }
 func seenByWorker(s *jobState) { s.Job.Created = now.Add(-time.Hour) }
 
 func hasExpired(s *jobState) {
-	s.Job.Status, s.Job.Reason, s.Job.ExpiresAt = store.StatusFailed, reasonExpired, now
+	s.Job.Status = store.StatusFailed
+	s.Job.Reason = reasonExpired
+	s.Job.ExpiresAt = now
 }
 
 func overQuota(p tenant.Period) change {
-	p.Name, p.Limit, p.End = "daily", 10, later
+	p.Name = "daily"
+	p.Limit = 10
+	p.End = later
 	return func(s *jobState) { s.delay.Quota = &p }
 }
 
@@ -289,8 +305,14 @@ func TestDroppedDeadLetterIsNoLongerAmbiguous(t *testing.T) {
 func TestFailureAdviceAccountsForEveryRedrivenJob(t *testing.T) {
 	t.Parallel()
 	failed := store.FailureRow{Status: store.StatusFailed, Channel: "SMS", Error: "busy", EndedAt: now, Redrivable: true}
-	sensitive, waiting, withdrawn := failed, failed, failed
-	sensitive.Redrivable, waiting.Covered, withdrawn.Redrivable, withdrawn.Covered, withdrawn.Ambiguous = false, true, false, true, true
+	sensitive := failed
+	waiting := failed
+	withdrawn := failed
+	sensitive.Redrivable = false
+	waiting.Covered = true
+	withdrawn.Redrivable = false
+	withdrawn.Covered = true
+	withdrawn.Ambiguous = true
 	s := healthyQueue()
 	s.failures = []store.FailureRow{waiting, withdrawn}
 	require.Empty(t, s.report().Problems)

@@ -139,7 +139,8 @@ func (r Reader) snapshot(ctx context.Context, p HealthParams) (*snapshot, error)
 		if check.err == nil {
 			continue
 		}
-		if s.unchecked = append(s.unchecked, check.name); s.err == nil {
+		s.unchecked = append(s.unchecked, check.name)
+		if s.err == nil {
 			s.err = check.err
 		}
 	}

@@ -199,7 +199,8 @@ func (r Reader) categorySpelling(ctx context.Context, f store.Filter) (string, e
 func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err error) {
 	if t.Defaults {
 		channels, err := r.Store.TenantlessChannels(ctx, r.Pool)
-		if slices.Sort(channels); len(channels) > 0 {
+		slices.Sort(channels)
+		if len(channels) > 0 {
 			all = append(all, "Recent "+strings.Join(channels[:min(len(channels), maxWarnings)], ", ")+
 				" jobs have no tenant, so default limits do not apply to them. To limit a whole channel: notifyq budgets set CHANNEL -daily NUMBER.")
 		}
