@@ -48,7 +48,8 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err 
 		screen = 0 // nothing suggests that a recipient is near its limit
 	}
 	for _, j := range s.e.jobs.unscreened(screen) {
-		if j.screened = true; j.channel.slack > 0 || j.quota(false, time.Now()) != nil {
+		j.screened = true
+		if j.channel.slack > 0 || j.quota(false, time.Now()) != nil {
 			jobs = append(jobs, j)
 		}
 	}

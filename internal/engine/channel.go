@@ -148,7 +148,9 @@ func (ch *channelState) attach(j *Job) {
 		load = new(tenantLoad)
 		ch.tenants[j.Tenant] = load
 	}
-	j.channel, j.load, load.weight = ch, load, ch.limits.Weight(j.Tenant)
+	j.channel = ch
+	j.load = load
+	load.weight = ch.limits.Weight(j.Tenant)
 	j.prepares = j.prepares || ch.prepares(j.Claimed) // the gate may rely on its earlier result
 	load.jobs++
 	ch.claimed++
@@ -300,9 +302,13 @@ func (c *rateCounter) advance(now time.Time) {
 	switch passed := now.Sub(c.since); {
 	case passed < rateWindow:
 	case passed < 2*rateWindow:
-		c.previous, c.current, c.since = c.current, 0, c.since.Add(rateWindow)
+		c.previous = c.current
+		c.current = 0
+		c.since = c.since.Add(rateWindow)
 	default:
-		c.previous, c.current, c.since = 0, 0, now
+		c.previous = 0
+		c.current = 0
+		c.since = now
 	}
 }
 

@@ -9,7 +9,9 @@ import (
 func TestFifoReturnsItemsInOrder(t *testing.T) {
 	t.Parallel()
 	var f fifo
-	a, b, c := jobOf("A", 2), jobOf("A", 2), jobOf("A", 2)
+	a := jobOf("A", 2)
+	b := jobOf("A", 2)
+	c := jobOf("A", 2)
 	for _, j := range []*Job{a, b, c} {
 		f.push(j)
 	}

@@ -184,7 +184,8 @@ func (s *channelSync) readSignals(now time.Time) bool {
 }
 
 func (ch *channelState) applySignals(s store.Signals, now time.Time) {
-	if ch.sync.held, ch.sync.resumable = s.Held, s.Resumable; s.HighInUse {
+	ch.sync.held, ch.sync.resumable = s.Held, s.Resumable
+	if s.HighInUse {
 		ch.highSeenAt = now
 	}
 }

@@ -103,11 +103,13 @@ func (cj *claimedJobs) add(ch *channelState, jobs []*Job, now time.Time) (surplu
 	for _, j := range jobs {
 		cj.all[j] = struct{}{}
 		cj.memory.attach(j)
-		if j.markHooks(); ch.Route != nil {
+		j.markHooks()
+		if ch.Route != nil {
 			ch.checkRouting(j, now)
 			ch.checkRetryAfter(j, now)
 		}
-		if ch.attach(j); j.Priority == high {
+		ch.attach(j)
+		if j.Priority == high {
 			ch.highSeenAt, ch.sync.sawHigh = now, true
 		}
 	}
@@ -189,7 +191,8 @@ func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 	cj.mu.Lock()
 	for i := range jobs {
 		o := &jobs[i]
-		if cj.forget(o.job); (o.kind == released || o.kind == retried) && o.decision.Delay == 0 {
+		cj.forget(o.job)
+		if (o.kind == released || o.kind == retried) && o.decision.Delay == 0 {
 			o.job.channel.rewind(o.job)
 		}
 	}
@@ -201,7 +204,8 @@ func (cj *claimedJobs) forget(j *Job) {
 	if _, ok := cj.all[j]; ok {
 		delete(cj.all, j)
 		cj.memory.detach(j)
-		if j.channel.detach(j); j.grant != nil {
+		j.channel.detach(j)
+		if j.grant != nil {
 			j.channel.sync.keep(j.grant)
 		}
 	}

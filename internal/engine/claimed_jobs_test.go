@@ -32,7 +32,9 @@ func (cj *claimedJobs) put(jobs []*Job, now time.Time) (surplus []*Job) {
 
 func jobOf(channel string, priority int16) *Job {
 	j := &Job{Claimed: new(store.Claimed), claimedAt: time.Now(), leaseFrom: time.Now(), leaseFor: time.Minute}
-	j.ID, j.Channel, j.Priority = uuid.New(), channel, priority
+	j.ID = uuid.New()
+	j.Channel = channel
+	j.Priority = priority
 	return j
 }
 

@@ -200,7 +200,8 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		return err
 	}
 	c.succeeded()
-	if c.checking.Wait(); overlaps(plans, jobs) {
+	c.checking.Wait()
+	if overlaps(plans, jobs) {
 		defer c.checkInBackground(ctx, jobs)
 	} else {
 		c.e.check(ctx, jobs)

@@ -164,7 +164,9 @@ func New(cfg Config) *Engine {
 	e.renewer = newLeaseRenewer(e)
 	e.spare = make(chan func())
 	e.launch, e.record = func(j *Job) { e.spawn(func() { e.runFrom(j) }) }, e.recorder.Add
-	e.newRedrive, e.newSweep, e.usageRead = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	e.newRedrive = make(chan struct{}, 1)
+	e.newSweep = make(chan struct{}, 1)
+	e.usageRead = make(chan struct{}, 1)
 	e.searchFloors = make(chan struct{}, 1)
 	e.orphans = orphan.New(orphan.Config{Release: e.releaseOrphans, Random: cfg.Random})
 	return e

@@ -166,7 +166,8 @@ func (cj *claimedJobs) surveysDue(now time.Time) (due []survey) {
 	for _, ch := range cj.channels {
 		for p := high; p >= low && !cj.stalled; p-- {
 			if fs := &ch.levels[p].flows; ch.needsSurvey(p, now) && !now.Before(fs.surveyAfter) {
-				if fs.stale = false; fs.cursor == nil {
+				fs.stale = false
+				if fs.cursor == nil {
 					fs.surveys++
 				}
 				due = append(due, survey{ch, p, ch.levels[p].floor.at, fs.cursor})
@@ -254,7 +255,8 @@ func (ch *channelState) rewind(j *Job) {
 	if j.newest && !f.searched.Before(mark.At) {
 		f.searched = mark.At.Add(-1)
 	}
-	if lv.more = true; lv.mark.After(mark) {
+	lv.more = true
+	if lv.mark.After(mark) {
 		lv.mark = mark
 	}
 }
@@ -311,7 +313,8 @@ func (ch *channelState) pickNewest(f *flow, sorted []store.Candidate, now time.T
 		if job.Tried || target.Open || job.At.Equal(batch) || !job.At.After(f.searched) || (target.Ineffective && now.Before(ch.sync.bypassAt)) {
 			continue
 		}
-		if batch, picked = job.At, append(picked, job.Range()); target.Ineffective {
+		batch, picked = job.At, append(picked, job.Range())
+		if target.Ineffective {
 			ch.sync.bypassAt = now.Add(bypassEvery)
 		}
 	}
@@ -349,7 +352,9 @@ func (p *channelPlan) addNewest(lv *level) bool {
 		lv.tookNewest = false
 		return false
 	}
-	p.newest, p.Ranges, p.Limit = true, lv.newest[:1], 1
+	p.newest = true
+	p.Ranges = lv.newest[:1]
+	p.Limit = 1
 	lv.newest, lv.tookNewest = lv.newest[1:], true
 	return true
 }

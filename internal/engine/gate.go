@@ -45,7 +45,8 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 		if j.unresolved || !j.verdictOutdated(now) {
 			continue
 		}
-		if j.checkedAt = now; e.cfg.Checks.Apply(j.Claimed) {
+		j.checkedAt = now
+		if e.cfg.Checks.Apply(j.Claimed) {
 			if j.channel == nil { // the first check precedes the channel's decision
 				j.prepares = e.cfg.prepares(j.Claimed)
 			}
@@ -76,7 +77,8 @@ func (j *Job) stopped() bool { return j.verdict.Action != gate.Pass }
 func (e *Engine) stop(j *Job) {
 	switch j.verdict.Action {
 	case gate.Done:
-		if e.jobs.drop(j); !j.verdict.Until.IsZero() {
+		e.jobs.drop(j)
+		if !j.verdict.Until.IsZero() {
 			e.jobs.rewindTo(j, j.verdict.Until, time.Now().Add(time.Duration(e.clockOffset.Load())))
 		}
 	case gate.Fail:
@@ -134,10 +136,12 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 			ch.unbuiltAt = now
 		}
 		// An item that waits for its digest shows that the claim was already too large.
-		if c.all++; j.stopped() && j.verdict.Action != gate.Release && j.verdict.Reason != store.WaitsForDigest {
+		c.all++
+		if j.stopped() && j.verdict.Action != gate.Release && j.verdict.Reason != store.WaitsForDigest {
 			c.stopped++
 			// The deliveries of digests already enlarge the batch.
-			if ch.stops.advance(now); ch.stops.current < maxStops && j.verdict.Action != gate.Done {
+			ch.stops.advance(now)
+			if ch.stops.current < maxStops && j.verdict.Action != gate.Done {
 				ch.stops.add(now)
 			}
 		}

@@ -71,7 +71,9 @@ func (e *Engine) reserve(wanted map[string]int) *Handoff {
 		return nil
 	}
 	h := &Handoff{e: e, reserved: reserved, sent: sent}
-	h.To.Worker, h.To.Token, h.To.Lease = e.cfg.ID, uuid.New(), e.cfg.Lease
+	h.To.Worker = e.cfg.ID
+	h.To.Token = uuid.New()
+	h.To.Lease = e.cfg.Lease
 	for channel := range reserved {
 		h.To.Channels = append(h.To.Channels, channel)
 	}

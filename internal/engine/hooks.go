@@ -120,7 +120,8 @@ func (cj *claimedJobs) takeUnresolved(ch *channelState, jobs []*Job, now time.Ti
 			taken[j.Priority] = append(taken[j.Priority], j)
 			continue
 		}
-		if rest = append(rest, j); j.unresolved {
+		rest = append(rest, j)
+		if j.unresolved {
 			j.verdict.Action = gate.Release
 		}
 	}
@@ -145,7 +146,8 @@ func (cj *claimedJobs) setReserved(c *hookCall, reserved bool) {
 		return
 	}
 	h, n := c.state(), len(c.jobs)
-	if c.reserved = reserved; !reserved {
+	c.reserved = reserved
+	if !reserved {
 		n = -n
 	}
 	h.reserved, h.unreserved = h.reserved+n, h.unreserved-n
@@ -194,7 +196,9 @@ func (cj *claimedJobs) endHookCall(c *hookCall, quick bool, now time.Time) (surp
 	defer cj.mu.Unlock()
 	cj.setReserved(c, false)
 	h := c.state()
-	h.calls, h.unreserved, h.slow = h.calls-1, h.unreserved-len(c.jobs), !quick
+	h.calls--
+	h.unreserved -= len(c.jobs)
+	h.slow = !quick
 	for _, j := range c.jobs {
 		c.channel.noteFailure(j, now)
 	}
@@ -215,7 +219,10 @@ func (e *Engine) resolve(ctx context.Context, jobs []*Job) {
 		}
 		results, now := e.cfg.Resolve(ctx, rows), time.Now()
 		for i, j := range some {
-			j.unresolved, j.resolution, j.resolvedAt, j.checkedAt = false, &results[i], now, time.Time{}
+			j.unresolved = false
+			j.resolution = &results[i]
+			j.resolvedAt = now
+			j.checkedAt = time.Time{}
 		}
 	}
 }

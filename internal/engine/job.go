@@ -73,8 +73,13 @@ func newJobs(rows []store.Claimed, by store.Claimant, sent time.Time) []*Job {
 	jobs := make([]*Job, len(rows))
 	for i := range rows {
 		j := &all[i]
-		j.Claimed, j.Token, j.traits = &rows[i], by.Token, breaker.TraitsOf(rows[i].Tenant, rows[i].Recipient)
-		j.claimedAt, j.leaseFrom, j.leaseFor, j.expiresAfter = received, sent, by.Lease, j.ExpiresIn
+		j.Claimed = &rows[i]
+		j.Token = by.Token
+		j.traits = breaker.TraitsOf(rows[i].Tenant, rows[i].Recipient)
+		j.claimedAt = received
+		j.leaseFrom = sent
+		j.leaseFor = by.Lease
+		j.expiresAfter = j.ExpiresIn
 		j.packed = newPacked(&rows[i])
 		jobs[i] = j
 	}

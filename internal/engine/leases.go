@@ -149,7 +149,9 @@ func (r *leaseRenewer) renew(ctx context.Context, jobs []*Job, statement renewal
 func (cj *claimedJobs) setRenewed(jobs []*Job, expireAfter []time.Duration, from time.Time, d time.Duration) {
 	cj.mu.Lock()
 	for i, j := range jobs {
-		j.leaseFrom, j.leaseFor, j.expiresAfter = from, d, expireAfter[i]
+		j.leaseFrom = from
+		j.leaseFor = d
+		j.expiresAfter = expireAfter[i]
 	}
 	cj.mu.Unlock()
 }
@@ -213,7 +215,8 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 			return false
 		}
 		expiring, uncertain := j.leaseExpiring(now)
-		if confirm = confirm || uncertain; expiring {
+		confirm = confirm || uncertain
+		if expiring {
 			x.cancelledAt = now
 		}
 		return expiring

@@ -91,7 +91,9 @@ type cachedContent struct {
 
 func newPayloadMemory(budget int) (m payloadMemory) {
 	for class, size := range [...]int{smallPayloads: budget / 4, largePayloads: budget - budget/4} {
-		m[class].free, m[class].cacheRoom, m[class].contents = size, size/2, map[contentKey]*cachedContent{}
+		m[class].free = size
+		m[class].cacheRoom = size / 2
+		m[class].contents = map[contentKey]*cachedContent{}
 	}
 	m[smallPayloads].forHigh = m[smallPayloads].free / 4
 	return m

@@ -36,7 +36,9 @@ func (cj *claimedJobs) servesFromCache(j *Job) bool {
 func TestCachedContentServesOnlyEarlierClaimsOfItsTenant(t *testing.T) {
 	t.Parallel()
 	cj, read := newPackedTestJobs(), time.Now().Add(time.Hour)
-	first, second, single := cj.putPacked("a"), cj.putPacked("a"), cj.putPacked("b")
+	first := cj.putPacked("a")
+	second := cj.putPacked("a")
+	single := cj.putPacked("b")
 	foreign := cj.putPacked("a", func(j *Job) { j.Tenant = "other" })
 	sensitive := cj.putPacked("a", func(j *Job) { j.Sensitive = true })
 	later := cj.putPacked("a", func(j *Job) { j.claimedAt = read })

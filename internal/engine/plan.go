@@ -40,7 +40,8 @@ func (cj *claimedJobs) plan(now time.Time, full bool) (plans []channelPlan) {
 	cj.fitBatch(now)
 	cj.divide(func(ch *channelState, limit int) int {
 		p := channelPlan{Lane: store.Lane{Channel: ch.Channel}, channel: ch, full: full, serial: ch.restricted() || cj.lowShare > 0}
-		if cj.planChannel(&p, min(limit, ch.claimLimit(now)), now); p.Limit == 0 {
+		cj.planChannel(&p, min(limit, ch.claimLimit(now)), now)
+		if p.Limit == 0 {
 			return 0
 		}
 		p.Signals, ch.lastClaim = ch.sync.readSignals(now), now
@@ -163,7 +164,8 @@ func (p *channelPlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (adde
 		for i, f := range t.flows {
 			target := a.target(f)
 			n := a.take(f.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(t.flows)-i)))
-			if quota = max(quota-n, 0); n+f.skipped > 0 {
+			quota = max(quota-n, 0)
+			if n+f.skipped > 0 {
 				p.add(store.Range{Priority: int16(a.priority), Flow: &f.Flow, Low: f.mark, Limit: n + 2*f.skipped})
 				added, extra = true, extra+2*f.skipped
 			}
@@ -233,7 +235,9 @@ func weighted(turns []tenantTurn) bool {
 // With different weights, it uses deficit round robin, because a single claim may be too small to divide: a tenant stays
 // at the front of the round until it has used up a credit in proportion to its weight.
 func (a *allowance) setQuotas(turns []tenantTurn) {
-	total, weights, byWeight := a.room, 0, weighted(turns)
+	total := a.room
+	weights := 0
+	byWeight := weighted(turns)
 	for _, t := range turns {
 		total, weights = total+t.load.waiting[a.priority], weights+t.weight
 	}
@@ -379,7 +383,8 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 
 func (lv *level) advanceWhole(got rangeResult, filled, full bool, lockedAt time.Time) {
 	lv.flows.stale, lv.skipped = lv.flows.stale || (filled && !lv.filled), 0
-	if lv.filled, lv.more = filled, lv.more || filled; !filled {
+	lv.filled, lv.more = filled, lv.more || filled
+	if !filled {
 		lv.flows.sweep(math.MaxInt)
 		lv.newest = nil
 		if lv.waiting == 0 {
@@ -397,7 +402,8 @@ func (lv *level) advanceWhole(got rangeResult, filled, full bool, lockedAt time.
 
 func (lv *level) advanceFlow(f *flow, got rangeResult, filled bool) {
 	f.mark, f.skipped = got.last, 0
-	if lv.flows.served(f, got.jobs, filled); !filled {
+	lv.flows.served(f, got.jobs, filled)
+	if !filled {
 		lv.flows.remove(f)
 	}
 	lv.filled, lv.more = lv.flows.len() > 0, true

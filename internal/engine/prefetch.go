@@ -117,7 +117,8 @@ func (cj *claimedJobs) divide(use func(ch *channelState, limit int) int) {
 		if ch.stuck() || (!ch.mayHaveDue() && len(ch.sync.probes) == 0) {
 			continue
 		}
-		if wanting = append(wanting, ch); ch.backlog > 0 || ch.share.minClaimed == 0 {
+		wanting = append(wanting, ch)
+		if ch.backlog > 0 || ch.share.minClaimed == 0 {
 			busy = append(busy, ch)
 		}
 	}
@@ -195,7 +196,8 @@ func (cj *claimedJobs) allowance(ch *channelState, priority int, now time.Time) 
 		for _, q := range ch.levels[p].queues {
 			target := ch.targetOf(q.front(), now)
 			n := target.provider.wholeCalls(q.len())
-			if a.take(q.front().traits, target, n); !target.Wait {
+			a.take(q.front().traits, target, n)
+			if !target.Wait {
 				a.room -= n
 			}
 		}
@@ -221,7 +223,8 @@ func (a *allowance) take(t breaker.Traits, target providerTarget, n int) int {
 	if target.Slow {
 		n = min(n, max(a.slow, 0))
 	}
-	if n = a.budget(target.provider).Take(t, a.priority, n); target.Slow {
+	n = a.budget(target.provider).Take(t, a.priority, n)
+	if target.Slow {
 		a.slow -= n
 	}
 	return n
@@ -252,7 +255,8 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 			j.state, surplus = ended, append(surplus, j)
 			continue
 		}
-		if ch.push(j); ch.restricted() && !target.Slow && !j.probe {
+		ch.push(j)
+		if ch.restricted() && !target.Slow && !j.probe {
 			fast++
 			ch.levels[j.Priority].demand.note(fast, now)
 		}

@@ -72,7 +72,8 @@ func (e *Engine) prepare(jobs []*Job) {
 			continue
 		}
 		if j.Packed && !j.loadFailed() {
-			if j.Payload, j.packed.err = e.load(j); j == jobs[0] && !j.loadFailed() {
+			j.Payload, j.packed.err = e.load(j)
+			if j == jobs[0] && !j.loadFailed() {
 				began = time.Now() // that load usually serves the whole batch
 			}
 		}
@@ -98,7 +99,8 @@ func (e *Engine) runHook(j *Job) bool {
 	began := time.Now()
 	p := e.awaitHook(j)
 	if p.Failure == nil && p.Verdict.Action == gate.Pass {
-		if j.Payload, j.rendering = p.Payload, p.Rendering; !strings.Contains(j.Warning, p.Warning) {
+		j.Payload, j.rendering = p.Payload, p.Rendering
+		if !strings.Contains(j.Warning, p.Warning) {
 			j.Warning = strings.TrimPrefix(j.Warning+"; "+p.Warning, "; ")
 		}
 		return true
@@ -114,7 +116,9 @@ func (e *Engine) runHook(j *Job) bool {
 	case e.loader.ctx.Err() != nil:
 		e.release([]*Job{j}, "shutdown")
 	default:
-		j.startedAt, p.Failure.SinceClaim, p.Failure.NotAccepted = began, now.Sub(j.claimedAt), true
+		j.startedAt = began
+		p.Failure.SinceClaim = now.Sub(j.claimedAt)
+		p.Failure.NotAccepted = true
 		o := outcome{job: j, kind: finished, result: *p.Failure, ended: now, decision: e.cfg.Decide(j, *p.Failure, j.Tried(now), e.cfg.Random())}
 		if o.decision.Retry {
 			o.kind = retried

@@ -178,7 +178,8 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 		}
 		return g == next || len(own) == 0
 	})
-	if s.searchAt = now.Add(searchGap); next == nil {
+	s.searchAt = now.Add(searchGap)
+	if next == nil {
 		s.searchAt = now.Add(tickEvery)
 	}
 	return next, flows
@@ -222,7 +223,9 @@ func (g *grant) choose(candidates []store.Candidate, now time.Time) *probe {
 	harmless := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return g.provider.displacing[c.ID] })
 	p := &probe{grant: g, ranked: g.rank(harmless, now)}
 	if len(p.ranked) == 0 && g.provider.breaker.Starved(g.ProbeGrant, now) {
-		p.ranked, p.displace, g.stopped = g.rank(candidates, now), true, 0
+		p.ranked = g.rank(candidates, now)
+		p.displace = true
+		g.stopped = 0
 	}
 	if len(p.ranked) == 0 {
 		return nil
@@ -263,7 +266,10 @@ func (p *probe) assign(ch *channelState, jobs []*Job, now time.Time) {
 	g.stopped, ch.sync.searchAt = len(jobs)-len(usable), now.Add(searchGap)
 	for _, c := range p.ranked {
 		if j := usable[c.ID]; j != nil {
-			j.probe, j.provider, j.grant, g.chosen[j.ID] = true, g.provider, g, true
+			j.probe = true
+			j.provider = g.provider
+			j.grant = g
+			g.chosen[j.ID] = true
 			return
 		}
 	}

@@ -95,7 +95,10 @@ func (cj *claimedJobs) expectsMore(queued []outcome) bool {
 func stripped(o *outcome) bool {
 	r := &o.result
 	had := r.Error+r.ErrorCode+r.ProviderID+r.Warning != "" || r.Suppressions != nil
-	r.Error, r.ErrorCode, r.ProviderID, r.Warning = "", "", "", ""
+	r.Error = ""
+	r.ErrorCode = ""
+	r.ProviderID = ""
+	r.Warning = ""
 	r.Suppressions = nil
 	return had
 }
@@ -126,7 +129,9 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 	b := store.Batch{Worker: r.e.cfg.ID, Events: r.e.cfg.Events, Sent: make([]store.Sent, 0, len(batch))}
 	for i := range batch {
 		o := &batch[i]
-		id, token, refused := o.job.ID, o.job.Token, o.result.Class == ClassMisconfigured
+		id := o.job.ID
+		token := o.job.Token
+		refused := o.result.Class == ClassMisconfigured
 		ago, lasted := now.Sub(o.job.startedAt), o.ended.Sub(o.job.startedAt)
 		if o.job.Category != "" && o.job.startedAt.IsZero() {
 			b.Unused.Add(id, token)

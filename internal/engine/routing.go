@@ -83,7 +83,8 @@ func (ch *channelState) addProviders(cfg Config) {
 		}
 	}
 	ch.addProvider(cfg, ProviderConfig{Timeout: ch.Timeout, Concurrency: ch.Concurrency, Batching: ch.Batching}, ch.Route != nil)
-	if ch.failover = ch.providers; ch.Route != nil {
+	ch.failover = ch.providers
+	if ch.Route != nil {
 		ch.failover = ch.providers[:len(ch.Route.Failover)]
 		for _, p := range ch.providers { // one provider's batches must not inflate the claims for another
 			p.capped = p.capped || ch.perCall() > 1
@@ -365,7 +366,11 @@ func (ch *channelState) withBoundTenants(p *provider, c store.HoldChanges, held 
 		}
 		for _, f := range held[h.Scope] {
 			own := h
-			own.Kind, own.Tenant, own.Wide, own.FailedOver, own.Job = kind, f.Tenant, false, false, uuid.Nil // the job may be another tenant's
+			own.Kind = kind
+			own.Tenant = f.Tenant
+			own.Wide = false
+			own.FailedOver = false
+			own.Job = uuid.Nil // the job may be another tenant's
 			listed := slices.ContainsFunc(opened, func(o store.Hold) bool { return o.Open && o.Scope == own.Scope })
 			if !listed && len(opened) < maxBoundTenants && ch.tenantProvider(f.Tenant, now) == p.Name {
 				opened = append(opened, own)
@@ -402,7 +407,8 @@ func (j *Job) setRouting(r store.Routing) { j.moveTo = r.Subqueue(j.scope()) }
 
 // assign sets j's provider. The routing is what a release without a call stores in place of the starter's pin.
 func (j *Job) assign(p *provider) {
-	if j.provider = p; p.Name != "" && !j.routing().Pinned {
+	j.provider = p
+	if p.Name != "" && !j.routing().Pinned {
 		j.setRouting(store.Routing{Provider: p.Name})
 	}
 }

@@ -78,7 +78,8 @@ func (e *Engine) attempt(j *Job) (r Result) {
 			return
 		}
 		p := recover()
-		if r = e.crashed(j, p); p != nil {
+		r = e.crashed(j, p)
+		if p != nil {
 			return
 		}
 		if next := e.conclude(j, r); next != nil {

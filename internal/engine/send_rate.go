@@ -217,7 +217,8 @@ func (cj *claimedJobs) providerStartsWanted(ch *channelState, p *provider, now t
 			if ch.targetOf(q.front(), now).provider != p {
 				continue
 			}
-			if want.N += ceilDiv(q.len(), p.perCall); priority == high {
+			want.N += ceilDiv(q.len(), p.perCall)
+			if priority == high {
 				want.Within = maxWait
 			}
 		}
@@ -250,7 +251,8 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	free := cj.obtainableSlots(ch, max(ch.top(), ch.backlog, low), now)
 	// While hanging calls fill the slots, no starts are reserved, and the claim must still look for a HIGH job.
 	ch.sendRate.reserveFirst = backlog > 0 && free+ch.turnover(free, now) > 0
-	if within = horizon; ch.top() == high || ch.levels[high].flows.len() > 0 {
+	within = horizon
+	if ch.top() == high || ch.levels[high].flows.len() > 0 {
 		free = max(free, cj.freeSlotsFor(ch, high, now).high)
 	}
 	if ch.levels[high].waiting > reserved {

@@ -65,8 +65,10 @@ func newSimDay(seed uint64) simDay {
 	if r.IntN(5) == 0 {
 		d.rate, d.sharedRate = d.capacity()/2, r.IntN(2) == 0
 	}
-	if d.share = 1; seed%4 == 0 {
-		if d.share = oneOf(r, 1, 0.7, 0.3); d.fault == "error" || d.fault == "throttle" {
+	d.share = 1
+	if seed%4 == 0 {
+		d.share = oneOf(r, 1, 0.7, 0.3)
+		if d.fault == "error" || d.fault == "throttle" {
 			d.wait = oneOf(r, 0, time.Second, 20*time.Second, 3*time.Minute)
 		}
 	}
@@ -123,7 +125,8 @@ func (d *simDay) play(t *testing.T, faulty bool) (s *simFleet) {
 		case "misconfigured":
 			r.Class, r.NotAccepted = ClassMisconfigured, true
 		case "throttle":
-			if r.Throttled = true; limit.take() {
+			r.Throttled = true
+			if limit.take() {
 				return Result{Class: ClassSent}, took
 			}
 		}
@@ -133,7 +136,8 @@ func (d *simDay) play(t *testing.T, faulty bool) (s *simFleet) {
 		return r, took
 	})
 	d.scheduleTraffic(s)
-	if s.run(dayEnd + 10*time.Second); faulty {
+	s.run(dayEnd + 10*time.Second)
+	if faulty {
 		s.run(26 * time.Hour)
 	}
 	return s
@@ -175,7 +179,8 @@ func (d *simDay) scheduleTraffic(s *simFleet) {
 			domain = 0
 		}
 		j := job("EMAIL", tenant, domain, d.campaign)
-		if j.broken = hit; hit && d.scope == "recipient" {
+		j.broken = hit
+		if hit && d.scope == "recipient" {
 			j.Recipient = "full@d0"
 		}
 		campaign[i] = j

@@ -112,7 +112,8 @@ func newSimFleet(t *testing.T, seed uint64, cfg simConfig, provider simProvider)
 		s.simQueue.channels[name] = &simChannel{providers: make(map[string]*simShared)}
 		channels = append(channels, ChannelConfig{Channel: name, Timeout: simTimeout, Concurrency: cfg.concurrency})
 	}
-	if channels[0].RatePerSecond, channels[0].RateShared = cfg.rate, cfg.sharedRate; !cfg.sharedRate {
+	channels[0].RatePerSecond, channels[0].RateShared = cfg.rate, cfg.sharedRate
+	if !cfg.sharedRate {
 		channels[0].RatePerSecond /= float64(cfg.workers)
 	}
 	channels[0].Route, channels[0].Batching = cfg.route, cfg.batching
@@ -204,7 +205,9 @@ func (s *simFleet) call(worker int, j *Job) {
 	}
 	for _, j := range jobs {
 		row := s.jobs[j.ID]
-		row.firstCall, row.calls, row.provider = cmp.Or(row.firstCall, time.Now()), row.calls+1, j.Provider()
+		row.firstCall = cmp.Or(row.firstCall, time.Now())
+		row.calls++
+		row.provider = j.Provider()
 	}
 	result, took := s.provider(worker, row)
 	s.calls = append(s.calls, simCall{row, s.now(), took})
@@ -240,7 +243,8 @@ func (s *simFleet) newJob(channel, tenant, recipient string, priority int16) *si
 func (s *simFleet) schedule(at time.Duration, jobs ...*simJob) {
 	s.after(at-s.now(), func() {
 		for _, j := range jobs {
-			if j.due, j.NextAttemptAt = time.Now(), time.Now(); j.code {
+			j.due, j.NextAttemptAt = time.Now(), time.Now()
+			if j.code {
 				j.expires = j.due.Add(5 * time.Minute)
 			}
 			s.put(j)

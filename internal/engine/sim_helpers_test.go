@@ -123,7 +123,9 @@ func (s *simFleet) mails(at time.Duration, n, domains int) []*simJob {
 func (s *simFleet) broken(n, domains int, priority int16) []*simJob {
 	jobs := s.mails(0, n, domains)
 	for _, j := range jobs {
-		j.broken, j.Priority, j.Recipient = true, priority, j.Recipient+".bad"
+		j.broken = true
+		j.Priority = priority
+		j.Recipient += ".bad"
 	}
 	return jobs
 }

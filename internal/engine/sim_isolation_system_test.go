@@ -87,9 +87,13 @@ func TestSystemHeldBacklogIsOnlyProbed(t *testing.T) {
 		"misconfigured tenant": {tenant, simAccount},
 		"stated tenant":        {tenant, Result{Class: ClassMisconfigured, Error: "sender", Scope: store.ScopeTenant, NotAccepted: true}},
 		"failing tenant":       {tenant, simError},
-		"failing codes":        {func(j *simJob) { j.Tenant, j.Priority, j.Recipient = "a", high, fmt.Sprint("+", j.ID) }, simError},
-		"failing domain":       {domain, simError},
-		"throttled domain":     {domain, Result{Class: ClassTransient, Error: "429", Throttled: true}},
+		"failing codes": {func(j *simJob) {
+			j.Tenant = "a"
+			j.Priority = high
+			j.Recipient = fmt.Sprint("+", j.ID)
+		}, simError},
+		"failing domain":   {domain, simError},
+		"throttled domain": {domain, Result{Class: ClassTransient, Error: "429", Throttled: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onFleets(t, simConfig{}, brokenJobsTake(c.fault, fastCall), func(t *testing.T, s *simFleet) {
@@ -256,7 +260,8 @@ func TestSystemTenantWaitsOneRound(t *testing.T) {
 	const tenants = 2000
 	simulate(t, 1, failsUntil(0, simSent), func(t *testing.T, s *simFleet) {
 		for i, j := range s.mails(0, 13*tenants, 1) {
-			if j.Tenant = "large"; i >= 10*tenants {
+			j.Tenant = "large"
+			if i >= 10*tenants {
 				j.Tenant = fmt.Sprint(i % tenants)
 			}
 		}
@@ -300,7 +305,9 @@ func TestSystemNewCodeIsProbedFirstAmongHeldTenants(t *testing.T) {
 			j.Tenant = strconv.Itoa(i % 100)
 		}
 		codes := s.trickle(10*time.Second, 30*time.Second, 15*time.Second, high)
-		codes[0].Tenant, codes[1].Tenant, codes[0].broken = "7", "7", true
+		codes[0].Tenant = "7"
+		codes[1].Tenant = "7"
+		codes[0].broken = true
 		s.run(40 * time.Second)
 		require.Less(t, longestWait(codes), 2*time.Second)
 	})
@@ -413,7 +420,10 @@ func TestSystemCodesPassACampaignInEverySetup(t *testing.T) {
 				simulateAs(t, fmt.Sprint(name, "/", result.Error, "/", c), cfg, brokenJobsGet(result, 1), func(t *testing.T, s *simFleet) {
 					s.trickle(0, 7*time.Second, time.Second, high) // until every worker knows that HIGH jobs are in use
 					for i, j := range s.mails(7*time.Second, 600, 60) {
-						j.broken, j.Priority, j.Tenant, j.Recipient = true, c.priority, fmt.Sprint(i%c.tenants), j.Recipient+".bad"
+						j.broken = true
+						j.Priority = c.priority
+						j.Tenant = fmt.Sprint(i % c.tenants)
+						j.Recipient += ".bad"
 					}
 					codes := s.trickle(8*time.Second, 32*time.Second, 1700*time.Millisecond, high)
 					others := s.trickle(8*time.Second, 24*time.Second, 2300*time.Millisecond, c.priority)

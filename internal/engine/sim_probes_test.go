@@ -246,7 +246,9 @@ func TestOnlyARedriveFreesAJobFromARemovedProvider(t *testing.T) {
 	}, func(t *testing.T, s *simFleet) {
 		jobs := s.mails(0, 2, 1)
 		for _, j := range jobs {
-			j.Subqueue, j.RedriveCount, j.InDoubt = store.Routing{Provider: "removed", Pinned: true}.Subqueue(""), 1, true
+			j.Subqueue = store.Routing{Provider: "removed", Pinned: true}.Subqueue("")
+			j.RedriveCount = 1
+			j.InDoubt = true
 		}
 		redriven, calledSince := jobs[0], jobs[1]
 		calledSince.AttemptCount = 1

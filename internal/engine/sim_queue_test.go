@@ -116,7 +116,9 @@ func (q *simQueue) put(j *simJob) {
 
 func (q *simQueue) take(j *simJob) {
 	lv := &q.channels[j.Channel].levels[j.Priority]
-	lv.all, lv.byFlow[j.flow()], j.pending = lv.all.without(j), lv.byFlow[j.flow()].without(j), false
+	lv.all = lv.all.without(j)
+	lv.byFlow[j.flow()] = lv.byFlow[j.flow()].without(j)
+	j.pending = false
 }
 
 func since(t time.Time) time.Duration {
@@ -140,13 +142,16 @@ func (q *simQueue) ClaimWithLock(_ context.Context, _ *pgxpool.Pool, _ store.Cla
 			}
 			index = index[index.after(r.Low):].due()
 			for _, j := range slices.Clone(index[:min(len(index), r.Limit, left)]) {
-				if q.take(j); j.expired() {
+				q.take(j)
+				if j.expired() {
 					j.ended = "expired"
 					q.live--
 					continue
 				}
 				j.AttemptCount++
-				j.TriedFor, j.RefusedFor, j.ExpiresIn = since(j.triedSince), since(j.refusedAt), -since(j.expires)
+				j.TriedFor = since(j.triedSince)
+				j.RefusedFor = since(j.refusedAt)
+				j.ExpiresIn = -since(j.expires)
 				rows, left = append(rows, j.Claimed), left-1
 			}
 		}
@@ -157,7 +162,10 @@ func (q *simQueue) ClaimWithLock(_ context.Context, _ *pgxpool.Pool, _ store.Cla
 func (q *simQueue) Record(_ context.Context, _ *pgxpool.Pool, b *store.Batch) ([]uuid.UUID, error) {
 	now := time.Now()
 	failed := func(j *simJob, refused bool, delay time.Duration) {
-		if j.tried, j.NextAttemptAt, j.refusedAt = true, now.Add(delay), cmp.Or(j.refusedAt, now); !refused {
+		j.tried = true
+		j.NextAttemptAt = now.Add(delay)
+		j.refusedAt = cmp.Or(j.refusedAt, now)
+		if !refused {
 			j.refusedAt = time.Time{}
 		}
 	}
@@ -186,7 +194,8 @@ func (q *simQueue) Record(_ context.Context, _ *pgxpool.Pool, b *store.Batch) ([
 	}
 	for _, r := range b.Released {
 		j := q.jobs[r.ID]
-		if j.AttemptCount--; r.Error != "" {
+		j.AttemptCount--
+		if r.Error != "" {
 			failed(j, r.Refused, r.Delay)
 			j.triedSince = time.Time{}
 		} else {
@@ -252,7 +261,8 @@ func (q *simQueue) SyncHolds(_ context.Context, _ *pgxpool.Pool, channel string,
 		h.Wide = h.Wide && (changes.SucceededAgo == 0 || now.Sub(h.since) <= changes.SucceededAgo)
 		if i := find(changes.Probing, h); i >= 0 && !h.probeAt.After(now) {
 			g := store.ProbeGrant{Scope: h.Scope, Retry: !h.retryAt.After(now), Round: h.probes, At: now}
-			if h.probeAt, h.probes = now.Add(changes.Probing[i].ProbeIn), h.probes+1; g.Retry {
+			h.probeAt, h.probes = now.Add(changes.Probing[i].ProbeIn), h.probes+1
+			if g.Retry {
 				h.retryAt, h.Cooldowns = now.Add(changes.Probing[i].RetryIn), h.Cooldowns+1
 			}
 			grants = append(grants, g)

@@ -29,7 +29,8 @@ func (cj *claimedJobs) freeSlotsFor(ch *channelState, priority int, now time.Tim
 	worker, own := cj.concurrency-cj.active, ch.share.maxRunning-len(ch.slots)
 	guaranteed, inUse := min(worker, ch.share.minRunning-len(ch.slots)), false
 	for _, o := range cj.channels {
-		if inUse = inUse || o.highInUse(now); o != ch {
+		inUse = inUse || o.highInUse(now)
+		if o != ch {
 			worker -= max(0, o.share.minRunning-len(o.slots))
 		}
 	}
@@ -148,7 +149,8 @@ func (cj *claimedJobs) choose(ch *channelState, priority int, now time.Time) (be
 		if target.Open || target.Wait || !cj.memory.admits(j) || (needsHighSlot && !ch.qualifiesForHighSlot(j, target)) {
 			continue
 		}
-		if j.slow = target.Slow; best == nil || j.load.busy() < best.load.busy() {
+		j.slow = target.Slow
+		if best == nil || j.load.busy() < best.load.busy() {
 			best = j
 		}
 		if compared++; best.load.busy() == 0 || compared == maxCompared {
@@ -225,7 +227,10 @@ func (cj *claimedJobs) takeSlot(j *Job, now time.Time) {
 	if len(ch.slots) == ch.slow {
 		ch.latency.progress = now
 	}
-	j.state, j.slot, j.slotAt, ch.slots = starting, len(ch.slots), now, append(ch.slots, j)
+	j.state = starting
+	j.slot = len(ch.slots)
+	j.slotAt = now
+	ch.slots = append(ch.slots, j)
 	j.load.running++
 	if j.slow {
 		ch.slow++
@@ -344,7 +349,8 @@ func (cj *claimedJobs) fillBatch(j *Job, q *flowQueue, now time.Time) {
 	accepts := func(j *Job) bool {
 		return !j.Sensitive && (!j.Packed || j.packed.batchable()) && (j.needsPreparing() || p.Batching.Accepts(j)) // see Engine.batchable
 	}
-	if p.perCall = 1; !accepts(j) || now.Before(*p.unbatchedUntil(j)) {
+	p.perCall = 1
+	if !accepts(j) || now.Before(*p.unbatchedUntil(j)) {
 		return
 	}
 	p.perCall = max(p.Batching.Max*batchBytesPerJob/max(j.packedBytes(), batchBytesPerJob), 1)
@@ -356,7 +362,10 @@ func (cj *claimedJobs) fillBatch(j *Job, q *flowQueue, now time.Time) {
 			ch.take(o)
 			cj.memory.take(o)
 			o.assign(p)
-			o.state, o.batch, j.batch, c.jobs = starting, c, c, append(c.jobs, o)
+			o.state = starting
+			o.batch = c
+			j.batch = c
+			c.jobs = append(c.jobs, o)
 		}
 	}
 	c.active = len(c.jobs)

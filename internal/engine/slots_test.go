@@ -13,7 +13,9 @@ import (
 func TestHighPriorityOvertakesPrefetchedJobs(t *testing.T) {
 	t.Parallel()
 	cj := newTestJobs(1, 10, ChannelConfig{Channel: "A"}, ChannelConfig{Channel: "B"})
-	low, normal, high := jobOf("A", 1), jobOf("B", 2), jobOf("A", 3)
+	low := jobOf("A", 1)
+	normal := jobOf("B", 2)
+	high := jobOf("A", 3)
 	cj.put([]*Job{low, normal}, time.Now())
 	cj.put([]*Job{high}, time.Now())
 	var got []*Job

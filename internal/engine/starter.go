@@ -86,7 +86,8 @@ func (s *starter) loop(ctx context.Context) {
 		case <-s.signal:
 		}
 		for jobs := s.take(startBatch); len(jobs) > 0; jobs = s.take(startBatch) {
-			if jobs = s.withoutDeferred(jobs); ctx.Err() != nil {
+			jobs = s.withoutDeferred(jobs)
+			if ctx.Err() != nil {
 				s.abort(jobs, "shutdown")
 				return
 			}
@@ -177,7 +178,8 @@ func (s *starter) startLimited(ctx context.Context, limited []*Job) (ok bool) {
 		}
 		n := min(len(limited), ratelimit.MaxRequests)
 		admitted, err := s.admit(ctx, slices.Clone(limited[:n]))
-		if limited = limited[n:]; err == nil {
+		limited = limited[n:]
+		if err == nil {
 			admitted, err = s.storeStarts(ctx, admitted)
 		}
 		if err != nil {

@@ -114,7 +114,8 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 			limits[j.Tenant] = tenants.Of(j.Tenant)
 		}
 		r, needed := tenants.Request(j.Claimed, j.Token, limits[j.Tenant])
-		if r.Early = true; needed && !tenant.CountsCopies(r.Limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
+		r.Early = true
+		if needed && !tenant.CountsCopies(r.Limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
 			pending, requests = append(pending, j), append(requests, r)
 		}
 	}
