@@ -134,7 +134,9 @@ func startsASCII(text string) bool { return text == "" || text[0] <= unicode.Max
 // countries. Text with other characters is a provider-specific ID.
 func cleanNumber(recipient string) (clean, rule string) {
 	var b strings.Builder
-	digits, numbers, most := 0, 1, maxDigits
+	digits := 0
+	numbers := 1
+	most := maxDigits
 	for _, r := range recipient {
 		switch {
 		case r >= '0' && r <= '9':

@@ -93,7 +93,10 @@ func punycode(label []rune) string {
 			out = append(out, byte(r))
 		}
 	}
-	done, delta, bias, damp := len(out), 0, punyBias, punyDamp
+	done := len(out)
+	delta := 0
+	bias := punyBias
+	damp := punyDamp
 	if done > 0 {
 		out = append(out, '-')
 	}
@@ -111,7 +114,9 @@ func punycode(label []rune) string {
 			} else if r == next {
 				done++
 				out = appendDelta(out, delta, bias)
-				bias, delta, damp = adaptBias(delta/damp, done), 0, 2
+				bias = adaptBias(delta/damp, done)
+				delta = 0
+				damp = 2
 			}
 		}
 	}
