@@ -32,7 +32,9 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 	var ids, recipients []string
 	for _, r := range b.reports {
 		if r.JobID == uuid.Nil && r.ProviderID != "" && r.Authenticated {
-			unnamed, ids, recipients = append(unnamed, r), append(ids, r.ProviderID), append(recipients, r.RecipientKey, r.Address)
+			unnamed = append(unnamed, r)
+			ids = append(ids, r.ProviderID)
+			recipients = append(recipients, r.RecipientKey, r.Address)
 		}
 	}
 	if len(ids) == 0 {
@@ -160,7 +162,10 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 		r.Result = Ignored
 		return
 	}
-	if r.job, r.owner, r.named = job, owner, r.JobID != uuid.Nil; owner != nil {
+	r.job = job
+	r.owner = owner
+	r.named = r.JobID != uuid.Nil
+	if owner != nil {
 		r.Channel, r.Address = owner.Channel, address.Canonical(owner.Channel, r.Address)
 	}
 	if job != nil {

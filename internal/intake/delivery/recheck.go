@@ -93,7 +93,8 @@ func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 			case r.rematch && r.JobID != uuid.Nil:
 				matched, replaced = append(matched, r), append(replaced, due.Reports[i])
 			case !r.recheck, r.rematch && due.Now.Sub(r.ReceivedAt) > matchFor:
-				if done = append(done, r.Report); r.guessed != nil {
+				done = append(done, r.Report)
+				if r.guessed != nil {
 					r.abandoned, abandoned = true, append(abandoned, &r)
 				}
 			}

@@ -145,7 +145,8 @@ func (b *batch) countBounces(ctx context.Context) error {
 		}
 		source := store.Source{Tenant: r.job.Tenant, Channel: r.job.Channel, Group: r.job.Group, Category: r.job.Category}
 		c := counts[source]
-		if c.Source = source; r.Kind == bounced {
+		c.Source = source
+		if r.Kind == bounced {
 			c.Bounced++
 		} else {
 			c.Complained++

@@ -98,7 +98,9 @@ func (r *Report) row() store.Report {
 		row.Address = ""
 	}
 	if r.erased {
-		row.Address, row.ProviderID, row.RecipientKey = "", "", ""
+		row.Address = ""
+		row.ProviderID = ""
+		row.RecipientKey = ""
 	}
 	switch {
 	case r.job != nil && (!effects[r.Kind].repeatable || !r.Authenticated):

@@ -115,7 +115,8 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 	fromList := r.Kind == unsubscribed && r.List != ""
 	switch {
 	case r.owner != nil:
-		if e.Tenant, e.JobCategory = r.owner.Tenant, r.owner.Category; fromList {
+		e.Tenant, e.JobCategory = r.owner.Tenant, r.owner.Category
+		if fromList {
 			e.Category = r.owner.Category
 		}
 		return r.withNational(e)
@@ -144,7 +145,9 @@ func (r *Report) withNational(e store.Suppression) []store.Suppression {
 		e.Source = cmp.Or(e.Source, store.SourceNational)
 	default:
 		national := e
-		national.Address, national.Source, national.HashOnly = r.national, store.SourceNational, true
+		national.Address = r.national
+		national.Source = store.SourceNational
+		national.HashOnly = true
 		return []store.Suppression{e, national}
 	}
 	return []store.Suppression{e}
