@@ -128,7 +128,9 @@ func TestGroupsAreBounded(t *testing.T) {
 		for _, group := range r.went() {
 			require.Len(t, group, 1)
 		}
-		r.Size, r.gate, r.groups = nil, make(chan struct{}), nil
+		r.Size = nil
+		r.gate = make(chan struct{})
+		r.groups = nil
 		synctest.Wait()
 		many := make([]int, maxCalls+3)
 		calls = r.start(t.Context(), many...)
