@@ -233,7 +233,8 @@ func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
 		failures++
 		wait := timing.Backoff(failures, w.cfg.Random())
 		w.cfg.Failed(len(batch), err, wait)
-		if timing.Sleep(ctx, wait); ctx.Err() != nil {
+		timing.Sleep(ctx, wait)
+		if ctx.Err() != nil {
 			return
 		}
 		if timedOut(err) && len(batch) > 1 {
