@@ -103,7 +103,8 @@ func (q Queue) expiry() func(context.Context) time.Duration {
 		wait, began := Idle, time.Now()
 		q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
 			stale, next, err := q.Store.FindStale(ctx, q.Pool, after, 4*batch)
-			if after = next; err == nil && stale != nil {
+			after = next
+			if err == nil && stale != nil {
 				if err = q.Store.MarkExpired(ctx, q.Pool, stale); err == nil {
 					wait = q.Every / 100
 				}

@@ -21,7 +21,9 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 	if len(groups)+len(purges) == 0 {
 		return Idle
 	}
-	began, more, failed := time.Now(), false, false
+	began := time.Now()
+	more := false
+	failed := false
 	for _, g := range groups {
 		q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
 			done, err := q.Store.SweepGroup(ctx, q.Pool, g)
