@@ -68,7 +68,9 @@ func ReencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task
 		}
 		if len(page) < pageSize {
 			db.Logger.Info("webhook.secrets_reencrypted", "endpoints", changed, "unreadable", unreadable)
-			last, changed, unreadable = store.TenantEndpoint{}, 0, 0
+			last = store.TenantEndpoint{}
+			changed = 0
+			unreadable = 0
 		}
 		return nil
 	}
