@@ -108,7 +108,9 @@ func (e *Entry) Run(ctx context.Context) {
 	var at time.Time
 	var lastClaimed int64
 	for failures := 0; ctx.Err() == nil; {
-		row, claimed, wait := e.row(), e.cfg.Claimed(), time.Duration(0)
+		row := e.row()
+		claimed := e.cfg.Claimed()
+		wait := time.Duration(0)
 		beats := row.Beats || claimed != lastClaimed // a pulse disappears with its process, but the row remains
 		if !e.written || !same(&row, &last) || (beats && time.Since(at) >= store.HeartbeatInterval) {
 			if err := e.write(ctx, &row); err != nil {
@@ -116,7 +118,11 @@ func (e *Entry) Run(ctx context.Context) {
 				wait = timing.Backoff(failures, rand.Float64())
 				e.complain(ctx, err, failures)
 			} else {
-				last, lastClaimed, at, failures, e.written = row, claimed, time.Now(), 0, true
+				last = row
+				lastClaimed = claimed
+				at = time.Now()
+				failures = 0
+				e.written = true
 			}
 		}
 		if failures == 0 {
