@@ -103,7 +103,9 @@ type scan struct {
 
 func (s *scan) step(ctx context.Context) time.Duration {
 	if now := time.Now(); now.Sub(s.started) > rescanEvery {
-		s.started, s.cursor, s.denied = now, uuid.Nil, false
+		s.started = now
+		s.cursor = uuid.Nil
+		s.denied = false
 	}
 	deleted := 0
 	defer func() {
