@@ -52,7 +52,8 @@ func New(cfg Config) *Writer {
 // Run writes until ctx ends, and then flushes the remaining counts.
 func (w *Writer) Run(ctx context.Context) {
 	for {
-		if timing.Sleep(ctx, w.wait(time.Now())); ctx.Err() != nil {
+		timing.Sleep(ctx, w.wait(time.Now()))
+		if ctx.Err() != nil {
 			break
 		}
 		w.complain(w.write(ctx))
