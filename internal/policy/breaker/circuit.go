@@ -110,7 +110,9 @@ func (b *Breaker) Succeeded(c *Call) {
 		if k.open {
 			b.close(s, c)
 		}
-		k.failures, k.aloneUntil, k.succeeded = evidence{}, time.Time{}, latest(k.succeeded, c.Started)
+		k.failures = evidence{}
+		k.aloneUntil = time.Time{}
+		k.succeeded = latest(k.succeeded, c.Started)
 	}
 	if !throttled {
 		b.unthrottledAt = c.Ended
@@ -198,8 +200,10 @@ type answers struct {
 }
 
 func (a *answers) add(missing bool, now time.Time) {
-	if a.missing = a.missing << 1 & (1<<recentCalls - 1); missing {
-		if a.missing |= 1; a.unreliable() {
+	a.missing = a.missing << 1 & (1<<recentCalls - 1)
+	if missing {
+		a.missing |= 1
+		if a.unreliable() {
 			a.unreliableAt = now
 		}
 	}
@@ -262,7 +266,10 @@ func (f *Failure) statedWait() bool {
 
 func (b *Breaker) open(s *scopeState, c *Call, f *Failure) {
 	k := &s.circuit
-	k.open, k.openedAt, k.waitEnd, k.ramp = true, c.Ended, time.Time{}, ramp{}
+	k.open = true
+	k.openedAt = c.Ended
+	k.waitEnd = time.Time{}
+	k.ramp = ramp{}
 	k.wide = s.Kind == store.ScopeProvider || (f.Scope == 0 || f.Scope == store.ScopeProvider) && !b.successes.latest.After(k.failures.since)
 	k.wide = k.wide && !b.cfg.Partial
 	k.sharing = sharing{aloneUntil: k.aloneUntil, probedAt: c.Ended, probeAt: c.Ended.Add(b.probeEvery())}
@@ -299,7 +306,10 @@ func (b *Breaker) extend(s *scopeState, c *Call, f *Failure) {
 	default:
 		wait = min(f.Wait, maxJobWait)
 	}
-	k.cause, k.job, k.strict, k.dirty = f.Cause, c.Job, refusedLogin || f.statedWait(), true
+	k.cause = f.Cause
+	k.job = c.Job
+	k.strict = refusedLogin || f.statedWait()
+	k.dirty = true
 	k.waitEnd = latest(k.waitEnd, c.Ended.Add(wait))
 	// With exponential backoff, the failed jobs are due again within about as long as they have been failing.
 	k.idleAt = latest(k.waitEnd, c.Ended.Add(min(c.Ended.Sub(k.failures.since), MaxHeldBackoff))).Add(idleAfter)

@@ -92,7 +92,9 @@ func TestJobIsBlamedOnlyAfterALaterSuccessOfItsTenant(t *testing.T) {
 // In the wrong APNs environment, only a developer's own token works.
 func TestStraySuccessDoesNotFailABacklog(t *testing.T) {
 	t.Parallel()
-	c, f, blamed := newCalls(), Failure{Cause: Misconfigured, Scope: store.ScopeRecipient}, 0
+	c := newCalls()
+	f := Failure{Cause: Misconfigured, Scope: store.ScopeRecipient}
+	blamed := 0
 	for n := range 2000 {
 		if n == 1000 {
 			f.RefusedAt = c.now

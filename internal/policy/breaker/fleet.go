@@ -112,7 +112,8 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 		h := store.Hold{Scope: s.Scope, Open: true, Wide: k.wide, Cause: string(k.cause), Job: k.job, ProbeIn: k.waitEnd.Sub(now), ExpiresIn: k.idleAt.Sub(now)}
 		switch {
 		case !k.published && !k.alone(now):
-			if h.RetryIn = b.cooldown(k); !b.fleet.isOpen(s.Scope) {
+			h.RetryIn = b.cooldown(k)
+			if !b.fleet.isOpen(s.Scope) {
 				h.ProbeIn = max(h.ProbeIn, k.openedAt.Add(b.probeEvery()).Sub(now))
 			}
 			c.Opened, k.dirty = append(c.Opened, h), false
@@ -173,7 +174,9 @@ func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.
 
 func (f *fleet) update(rows []store.Hold, closed int, now time.Time) {
 	before := f.open
-	f.open, f.closing, f.wide = make(map[store.Scope]sharedCircuit, len(rows)), f.closing[closed:], false
+	f.open = make(map[store.Scope]sharedCircuit, len(rows))
+	f.closing = f.closing[closed:]
+	f.wide = false
 	for _, h := range rows {
 		f.open[h.Scope] = sharedCircuit{Hold: h, seenAt: cmp.Or(before[h.Scope].seenAt, now)}
 		f.wide = f.wide || h.Wide
@@ -185,7 +188,10 @@ func (f *fleet) update(rows []store.Hold, closed int, now time.Time) {
 
 func (b *Breaker) adoptShared(s *scopeState, row *sharedCircuit, now time.Time) {
 	k := &s.circuit
-	k.published, k.aloneUntil, k.probeAt, k.cooldowns = true, time.Time{}, now.Add(row.ProbeIn), row.Cooldowns
+	k.published = true
+	k.aloneUntil = time.Time{}
+	k.probeAt = now.Add(row.ProbeIn)
+	k.cooldowns = row.Cooldowns
 	if k.wide && !row.Wide { // the provider works after all, and only this scope fails
 		b.emit(Closed, s, 0)
 		k.wide = false
@@ -205,6 +211,8 @@ func (b *Breaker) closeWithoutSuccess(s *scopeState, now time.Time) {
 		k.aloneUntil = now.Add(aloneFor)
 		b.clearSlowDebt(s, now)
 	}
-	k.open, k.ramp, s.throttle.next = false, ramp{since: now}, latest(now, s.throttle.pausedUntil)
+	k.open = false
+	k.ramp = ramp{since: now}
+	s.throttle.next = latest(now, s.throttle.pausedUntil)
 	b.emit(Closed, s, 0)
 }

@@ -78,7 +78,9 @@ func (b *Breaker) rank(c store.Candidate, g store.ProbeGrant, now time.Time) (r 
 
 func compareProbes(x, y *ranked, round int) int {
 	newest := cmp.Or(y.At.Compare(x.At), bytes.Compare(y.ID[:], x.ID[:]))
-	untried, priority, unlike := prefer(!x.Tried, !y.Tried), cmp.Compare(y.Priority, x.Priority), cmp.Compare(x.similarity, y.similarity)
+	untried := prefer(!x.Tried, !y.Tried)
+	priority := cmp.Compare(y.Priority, x.Priority)
+	unlike := cmp.Compare(x.similarity, y.similarity)
 	tenant := prefer(!x.tenantFailed, !y.tenantFailed)
 	newHigh := prefer(x.newHigh, y.newHigh)
 	if x.newHigh && y.newHigh {

@@ -32,7 +32,8 @@ func TraitsOfFlow(f store.Flow) Traits {
 	scope, _ := store.SplitSubqueue(f.Subqueue)
 	scope, _ = store.SplitScope(scope)
 	destination, recipient, ok := strings.Cut(scope, "#")
-	if t.Destination = destination; ok {
+	t.Destination = destination
+	if ok {
 		t.Recipient, _ = strconv.ParseInt(recipient, 36, 64)
 	}
 	return t

@@ -93,7 +93,8 @@ func (b *Breaker) RecordLatency(c *Call, succeeded bool) {
 		if k.slow && c.Priority == high && k.calls.priority < high {
 			b.version++
 		}
-		if k.calls.add(c); k.suspectedAt.IsZero() && k.calls.spans(s.Kind, 0, minDistinctSlow, minDistinct) {
+		k.calls.add(c)
+		if k.suspectedAt.IsZero() && k.calls.spans(s.Kind, 0, minDistinctSlow, minDistinct) {
 			k.suspectedAt, l.suspects = c.Ended, append(l.suspects, s)
 		}
 	}

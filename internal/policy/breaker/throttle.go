@@ -93,7 +93,8 @@ func (t *throttle) refund() {
 func (t *throttle) succeeded(c *Call) {
 	t.passed++
 	blackout := t.consecutive >= minDistinct && c.Ended.Sub(t.acceptedAt) >= minThrottled
-	if t.consecutive, t.acceptedAt = 0, c.Ended; !t.active() {
+	t.consecutive, t.acceptedAt = 0, c.Ended
+	if !t.active() {
 		return
 	}
 	if blackout { // while every call was refused, the rate sank for no reason
@@ -122,7 +123,8 @@ func (b *Breaker) throttled(suspects []*scopeState, c *Call, f *Failure) {
 	if limited >= 0 {
 		// A destination that throttles several tenants needs one rate for all, or their lowest rates add up.
 		if wider := suspects[min(limited+1, len(suspects)-1)]; suspects[limited].Kind == store.ScopeRoute && wider.Kind == store.ScopeDestination {
-			if wider.noteRefusal(c); wider.throttle.refusals.spans(wider.Kind, 0, minDistinct, 0) {
+			wider.noteRefusal(c)
+			if wider.throttle.refusals.spans(wider.Kind, 0, minDistinct, 0) {
 				b.charge(wider, c, f)
 			}
 		}
@@ -162,7 +164,9 @@ func (s *scopeState) noteRefusal(c *Call) {
 // charge lowers a scope's rate, or gives it one.
 func (b *Breaker) charge(charged *scopeState, c *Call, f *Failure) {
 	t := &charged.throttle
-	t.job, t.refusedAt, t.earlyStarts = c.Job, c.Ended, 0
+	t.job = c.Job
+	t.refusedAt = c.Ended
+	t.earlyStarts = 0
 	if c.Priority == high {
 		t.earlyStartAt = c.Ended.Add(earlyStartPenalty)
 	}
@@ -254,15 +258,22 @@ func (l *adaptiveRate) refused(now time.Time) {
 }
 
 func (l *adaptiveRate) set(rate float64, now time.Time) {
-	l.rate, l.step, l.lowered, l.raised = rate, rate*increase, now, now
+	l.rate = rate
+	l.step = rate * increase
+	l.lowered = now
+	l.raised = now
 }
 
 func (l *adaptiveRate) advance(now time.Time) {
 	switch passed := now.Sub(l.second); {
 	case passed < time.Second:
 	case passed < 2*time.Second:
-		l.previous, l.current, l.second = l.current, responses{}, l.second.Add(time.Second)
+		l.previous = l.current
+		l.current = responses{}
+		l.second = l.second.Add(time.Second)
 	default:
-		l.previous, l.current, l.second = responses{}, responses{}, now
+		l.previous = responses{}
+		l.current = responses{}
+		l.second = now
 	}
 }
