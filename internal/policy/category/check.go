@@ -81,7 +81,8 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 		}
 		p := found.policy
 		if !known && p != nil && !p.Essential {
-			if v, err = p.verdict(j.Claimed, now.Add(c.Advanced)); p.Unsubscribe && k.needsLink && c.UnsubscribeURL == "" {
+			v, err = p.verdict(j.Claimed, now.Add(c.Advanced))
+			if p.Unsubscribe && k.needsLink && c.UnsubscribeURL == "" {
 				err = errNoUnsubscribeURL
 			}
 			if err != nil {
@@ -152,7 +153,8 @@ func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.Polic
 	for _, j := range jobs {
 		k := Key(j.Tenant, j.Category)
 		p, cached := cache[k]
-		if found[k] = p; !cached {
+		found[k] = p
+		if !cached {
 			missing = append(missing, k)
 		}
 	}

@@ -98,7 +98,9 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 	}
 	if size := 2 * jobs.Batch; len(jobs.front) > size {
 		jobs.front, jobs.IDs = jobs.front[:size], append(jobs.IDs, jobs.front[size])
-		jobs.First, jobs.Last, jobs.changed = jobs.front[jobs.Batch], jobs.front[size-1], true
+		jobs.First = jobs.front[jobs.Batch]
+		jobs.Last = jobs.front[size-1]
+		jobs.changed = true
 	}
 }
 
@@ -107,13 +109,17 @@ func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *gate.Job, joi
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	jobs := r.entry(opening{waitlist: waitlist, at: now.Truncate(idleEvery).UnixMicro(), atGate: true}, j.Quota, j.Claimed)
-	jobs.First, jobs.IDs, jobs.changed = uuid.Max, append(jobs.IDs, joining...), true
+	jobs.First = uuid.Max
+	jobs.IDs = append(jobs.IDs, joining...)
+	jobs.changed = true
 }
 
 // entry counts a job under its opening. The caller holds r.mu.
 func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *refused {
 	if r.noted++; r.byOpening == nil || r.noted > maxNoted {
-		r.byOpening, r.latest, r.noted = make(map[opening]*refused), make(map[uuid.UUID]opening), 1
+		r.byOpening = make(map[opening]*refused)
+		r.latest = make(map[uuid.UUID]opening)
+		r.noted = 1
 	}
 	jobs := r.byOpening[key]
 	if jobs == nil {
@@ -121,7 +127,9 @@ func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *ref
 		jobs.Waitlist = store.Waitlist{Key: key.waitlist, Channel: j.Channel, Priority: j.Priority, Batch: q.MostWithin(refillLead) + spareJobs}
 		r.byOpening[key] = jobs
 	}
-	jobs.WaitsFor, jobs.notedAt, jobs.total = q.WaitsFor, time.Now(), jobs.total+1
+	jobs.WaitsFor = q.WaitsFor
+	jobs.notedAt = time.Now()
+	jobs.total++
 	return jobs
 }
 
@@ -138,9 +146,12 @@ func (r *refusals) take() (all []store.WaitlistJobs) {
 			// The remaining jobs are claimed once more at the end. By then as many have been sent, so the cost of each is constant.
 			life := jobs.quota.TimeFor(jobs.total, maxWaitlistLife) + minWaitlistLife + rand.N(minWaitlistLife)
 			jobs.End = time.UnixMicro(key.at).Add(life)
-			all, jobs.IDs, jobs.changed = append(all, jobs.WaitlistJobs), nil, false
+			all = append(all, jobs.WaitlistJobs)
+			jobs.IDs = nil
+			jobs.changed = false
 		case !jobs.changed && time.Since(jobs.notedAt) > idleEvery:
-			if delete(r.byOpening, key); r.latest[key.waitlist] == key {
+			delete(r.byOpening, key)
+			if r.latest[key.waitlist] == key {
 				delete(r.latest, key.waitlist)
 			}
 			continue
@@ -199,7 +210,8 @@ func (c *Check) updateWaitlists(ctx context.Context, db maintenance.Database) (r
 	if err != nil {
 		return 0, 0, err
 	}
-	if c.waitlistDueSoon.Store(exists && next <= maxCheckGap); !exists {
+	c.waitlistDueSoon.Store(exists && next <= maxCheckGap)
+	if !exists {
 		return 0, maintenance.Idle, nil
 	}
 	var due []store.DueWaitlist
