@@ -69,17 +69,20 @@ func (c Check) checkZones(ctx context.Context, now time.Time, batch []*window) (
 
 // settle gives the claimed items their verdicts after a commit.
 func (w *window) settle() {
-	if w.settled = !w.skipped; w.skipped {
+	w.settled = !w.skipped
+	if w.skipped {
 		return
 	}
 	for _, j := range w.jobs {
 		switch {
 		case slices.Contains(w.ended, j.ID) || !slices.Contains(w.held, j.ID):
-			if j.Verdict = (gate.Verdict{Action: gate.Done}); w.digest != nil {
+			j.Verdict = (gate.Verdict{Action: gate.Done})
+			if w.digest != nil {
 				j.Until = w.digest.Due
 			}
 		case w.wait.Action == gate.Wait:
-			if j.Verdict = w.wait; w.admission.OverQuota && !w.admission.Drop {
+			j.Verdict = w.wait
+			if w.admission.OverQuota && !w.admission.Drop {
 				j.Recorded = w.quota.Refusal(j.Claimed, w.wait.Until, w.wait.Delay)
 			}
 		case len(w.ended) == 0:
@@ -220,7 +223,8 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 	}
 	err := c.Store.InsertDigests(ctx, tx, digests)
 	for _, w := range open {
-		if w.items = nil; w.digest != nil && w.digest.ID != uuid.Nil {
+		w.items = nil
+		if w.digest != nil && w.digest.ID != uuid.Nil {
 			w.ended = w.digest.Items
 		}
 	}

@@ -137,7 +137,9 @@ func windowsOf(items []*gate.Job) (windows []*window) {
 		w := byKey[k]
 		if w == nil {
 			w = &window{DigestBucket: k.DigestBucket, quota: j.Quota}
-			w.Item, byKey[k], windows = j.ID, w, append(windows, w)
+			w.Item = j.ID
+			byKey[k] = w
+			windows = append(windows, w)
 		}
 		w.jobs, w.zones = append(w.jobs, j), append(w.zones, j.TimeZone)
 		j.Verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest}

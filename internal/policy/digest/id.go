@@ -100,7 +100,8 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 		if r.waiting[item.Item] == nil || bytes.Compare(item.Item[:], oldest.Item[:]) < 0 || !joined {
 			continue
 		}
-		if due = append(due, item.Item); item.Group == "" || item.Group == oldest.Group { // another group may have been paused
+		due = append(due, item.Item)
+		if item.Group == "" || item.Group == oldest.Group { // another group may have been paused
 			unpaused = append(unpaused, item.Item)
 		}
 	}
@@ -123,7 +124,9 @@ func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID
 	stored, err := s.LockReplayedJobs(ctx, tx, []uuid.UUID{id})
 	if err == nil && len(stored) == 0 {
 		job := newJob(b, items)
-		job.ID, job.SendAt, job.ExpiresAt = id, store.TimeOf(id), time.Time{}
+		job.ID = id
+		job.SendAt = store.TimeOf(id)
+		job.ExpiresAt = time.Time{}
 		if err = setPayload(&job, b, items); err == nil {
 			_, err = s.InsertInSteps(ctx, tx, []store.NewJob{job}, []int{0})
 		}

@@ -18,7 +18,8 @@ func TestKeyLeadsOnlyToItemsThatWereSent(t *testing.T) {
 	item := func(name rune) store.DigestItem {
 		at := start.Add(time.Duration(name) * time.Second)
 		i := store.DigestItem{ID: store.FirstIDAt(at), ScheduledAt: at, LockedAt: start.Add(2 * time.Hour), Group: map[rune]string{'p': "g"}[name]}
-		if i.ID[15] = byte(name); name == 'z' {
+		i.ID[15] = byte(name)
+		if name == 'z' {
 			i.ScheduledAt = at.Add(24 * time.Hour)
 		}
 		i.WindowEnd = i.ScheduledAt.Add(time.Hour)

@@ -84,7 +84,9 @@ func Attachments(lists [][]byte) (files [][]byte, n int) {
 			if len(files) >= maxAttachments || id != "" && ids[id] {
 				n = min(n, max(i, 1))
 			}
-			files, seen[string(file)], ids[id] = append(files, file), true, true
+			files = append(files, file)
+			seen[string(file)] = true
+			ids[id] = true
 		}
 	}
 	return files, n
