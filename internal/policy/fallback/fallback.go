@@ -67,7 +67,8 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) erro
 		pairs = slices.DeleteFunc(pairs, func(p pair) bool { return p.Action != gate.Pass })
 	}
 	for _, p := range pairs {
-		if p.Verdict.Displaces = p.FallbackVerdict.Displaces; !p.MayStart {
+		p.Verdict.Displaces = p.FallbackVerdict.Displaces
+		if !p.MayStart {
 			p.Verdict = Stop(p.FallbackVerdict, now)
 		}
 	}
@@ -96,7 +97,9 @@ func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) erro
 	for _, p := range pairs {
 		for _, primary := range p.Primaries {
 			if c.Suppressions.Applies(p.Claimed) && primary.Recipient != "" {
-				primary.Category, primary.User, primary.Rules = p.Category, p.User, p.Rules
+				primary.Category = p.Category
+				primary.User = p.User
+				primary.Rules = p.Rules
 				primaries, fallbacks = append(primaries, &gate.Job{Claimed: &primary}), append(fallbacks, p.Job)
 			}
 		}
