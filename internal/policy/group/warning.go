@@ -164,7 +164,8 @@ func (m *Match) placeOfPause() string {
 func list(names []string) string {
 	shown := make([]string, min(len(names), namesShown))
 	for i := range shown {
-		if shown[i] = strconv.Quote(names[i]); names[i] == "" {
+		shown[i] = strconv.Quote(names[i])
+		if names[i] == "" {
 			shown[i] = "the default tenant"
 		}
 	}
