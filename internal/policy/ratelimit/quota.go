@@ -140,7 +140,8 @@ func (used usage) decide(now time.Time, a *Request, g *ledger, own *store.Reserv
 	if decision.OverQuota {
 		return decision
 	}
-	if decision.Admitted = true; len(g.linesOf(a.Channel)) > 0 {
+	decision.Admitted = true
+	if len(g.linesOf(a.Channel)) > 0 {
 		decision = g.decide(a, own)
 	}
 	if decision.Admitted && a.CanStart {

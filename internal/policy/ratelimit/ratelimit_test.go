@@ -408,7 +408,9 @@ func mayGo(rules []rule, channel string, table []store.Reservation, now int64) b
 func TestRateLimitFindsTheEarliestSlot(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		limits, stored, high := &Limits{smallRules(t)}, smallTable(t), rapid.Bool().Draw(t, "high")
+		limits := &Limits{smallRules(t)}
+		stored := smallTable(t)
+		high := rapid.Bool().Draw(t, "high")
 		channel := rapid.SampledFrom([]string{"A", "B"}).Draw(t, "asks for")
 		rules := seenBy(high, limits.rules)
 		table := slices.DeleteFunc(slices.Clone(stored), func(r store.Reservation) bool { return high && r.Booked }) // displaced

@@ -354,7 +354,8 @@ func TestRateLimitLeavesNoWindowUnused(t *testing.T) {
 		delays := 0
 		s.late = func() int64 {
 			late := 1000 * rapid.SampledFrom([]int64{2, 2, 2, 2, 2, 2, 2, 2, 100, 3_000}).Draw(t, "late")
-			if lost += late; late > 2_000 {
+			lost += late
+			if late > 2_000 {
 				delays++
 			}
 			return late
