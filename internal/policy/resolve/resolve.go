@@ -95,7 +95,8 @@ func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, po
 	targets, positions := make([]Target, 0, len(jobs)), make([]int, 0, len(jobs))
 	for i, j := range jobs {
 		// The digest is resolved in place of its items. They need only the time zone, because they wait in quiet hours.
-		if results[i].TimeZone = j.TimeZone; j.DigestWindow == 0 || policies[i].HasQuietHours(j) {
+		results[i].TimeZone = j.TimeZone
+		if j.DigestWindow == 0 || policies[i].HasQuietHours(j) {
 			targets, positions = append(targets, newTarget(j, policies[i])), append(positions, i)
 		}
 	}
@@ -155,7 +156,8 @@ func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, po
 	for chunk := range slices.Chunk(targets, maxTargets) {
 		given := slices.Clone(chunk) // the hook may be abandoned
 		if err := c.call(call, given); err != nil {
-			if delay(targets, store.WaitsForResolve); ctx.Err() == nil {
+			delay(targets, store.WaitsForResolve)
+			if ctx.Err() == nil {
 				c.logFailure(err, len(targets))
 			}
 			return
@@ -193,7 +195,10 @@ func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) (targe
 		if i == 0 || others[i-1].Bucket != item.Bucket {
 			targets = append(targets, t)
 		}
-		t.Job.ID, t.Job.IdempotencyKey, t.Job.Recipient, t.Job.RecipientKey = item.ID, item.IdempotencyKey, item.Recipient, item.RecipientKey
+		t.Job.ID = item.ID
+		t.Job.IdempotencyKey = item.IdempotencyKey
+		t.Job.Recipient = item.Recipient
+		t.Job.RecipientKey = item.RecipientKey
 		targets = append(targets, t)
 	}
 	return targets, err
