@@ -79,7 +79,9 @@ func TestOrdinaryRetryIsPromotedAfterHighJobsHaveUsedTheReserve(t *testing.T) {
 		requests := []Request{{Claimed: &store.Claimed{ID: uuid.New(), Channel: "SMS", NextAttemptAt: leapNoon.Add(-time.Hour)}, Limits: limits}}
 		state := StateFor(requests...)
 		use := state.Quotas[requests[0].quotaKey()]
-		state.Now, use.Sent, use.Reservations = leapNoon, map[store.Day]int64{today: 4}, []store.QuotaReservation{holder}
+		state.Now = leapNoon
+		use.Sent = map[store.Day]int64{today: 4}
+		use.Reservations = []store.QuotaReservation{holder}
 		changes := Decide(state, requests, 0)
 		if high {
 			require.Equal(t, (today + 1).Start(), requests[0].RetryAt, "no ordinary job can start today")
@@ -151,7 +153,8 @@ func TestRateIsSharedInFullAndPrefersUrgentJobs(t *testing.T) {
 			for w := range retryAt {
 				for b := newBucket(&stored, rate, now); !retryAt[w].After(now); {
 					if retryAt[w] = b.take(w == 0 && at > 27*time.Second, 0.5); retryAt[w].IsZero() {
-						if all++; w > 0 && at > 30*time.Second {
+						all++
+						if w > 0 && at > 30*time.Second {
 							overtook++
 						}
 					}
@@ -188,7 +191,8 @@ func TestEarlyJobsAreAdmittedOnlyFarFromTheLimits(t *testing.T) {
 		}
 		changes, admitted := Decide(state, requests, 0), 0
 		for _, r := range requests {
-			if require.False(t, r.OverQuota, name); r.RetryAt.IsZero() {
+			require.False(t, r.OverQuota, name)
+			if r.RetryAt.IsZero() {
 				admitted++
 			}
 		}

@@ -41,7 +41,9 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, flows
 	if err != nil {
 		return nil, err
 	}
-	paused, overRate, overQuota := make(map[string]bool), make(map[string]bool), make(map[store.FullQuota]bool)
+	paused := make(map[string]bool)
+	overRate := make(map[string]bool)
+	overQuota := make(map[store.FullQuota]bool)
 	for i := range limits {
 		paused[limits[i].Tenant] = limits[i].Paused()
 	}

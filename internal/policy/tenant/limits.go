@@ -167,7 +167,8 @@ func (ls *Limits) Refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if ls.Put(changed...); ls.since.IsZero() {
+	ls.Put(changed...)
+	if ls.since.IsZero() {
 		ls.keepOnly(changed)
 		ls.reloadedAt = began
 	}

@@ -28,7 +28,9 @@ func newBucket(b *store.RateBucket, rate float64, now time.Time) *bucket {
 		b.RetryAt, b.HighUntil = time.Time{}, time.Time{}
 	}
 	earned := max(now.Sub(b.FilledAt).Seconds(), 0) * rate
-	b.Rate, b.Tokens, b.FilledAt = rate, min(b.Tokens+earned, 1+rate*burst.Seconds()), now
+	b.Rate = rate
+	b.Tokens = min(b.Tokens+earned, 1+rate*burst.Seconds())
+	b.FilledAt = now
 	return &bucket{RateBucket: b}
 }
 
