@@ -22,7 +22,9 @@ const askListener = 3 * time.Second
 // Listen completes cfg and runs a listener with the pool's connection settings until ctx ends. wait returns when the
 // listener stops, or after one second if a pool hook blocks it.
 func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (l *listen.Listener, wait func()) {
-	cfg.Connect, cfg.Needed, cfg.Random = connectLike(own), without(own), rand.Float64
+	cfg.Connect = connectLike(own)
+	cfg.Needed = without(own)
+	cfg.Random = rand.Float64
 	cfg.Times.Check = cmp.Or(cfg.Times.Check, askListener)
 	l = listen.New(cfg)
 	done := make(chan struct{})

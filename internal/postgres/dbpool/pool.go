@@ -23,7 +23,9 @@ func OwnPool(ctx context.Context, pool *pgxpool.Pool, conns int32) (*pgxpool.Poo
 }
 
 func openOwn(ctx context.Context, cfg *pgxpool.Config, conns int32) (*pgxpool.Pool, error) {
-	cfg.MaxConns, cfg.MinConns, cfg.MinIdleConns = conns, 0, 0
+	cfg.MaxConns = conns
+	cfg.MinConns = 0
+	cfg.MinIdleConns = 0
 	SetTimeouts(cfg.ConnConfig)
 	store.MonitorPool(cfg)
 	return pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
@@ -73,7 +75,8 @@ func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *s
 		}
 		wait := timing.Backoff(tries, rand.Float64())
 		log.Warn(retryEvent, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
-		if timing.Sleep(ctx, wait); ctx.Err() != nil {
+		timing.Sleep(ctx, wait)
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		limit = min(2*limit, time.Minute)
