@@ -284,7 +284,9 @@ func (c muteConn) Write(p []byte) (int, error) {
 func TestSilentlyDroppedConnectionIsDetected(t *testing.T) {
 	t.Parallel()
 	e := newFixture(t)
-	e.cfg.Times.Check, e.cfg.Times.Timeout, e.cfg.Times.Retest = 20*time.Millisecond, time.Second, time.Millisecond
+	e.cfg.Times.Check = 20 * time.Millisecond
+	e.cfg.Times.Timeout = time.Second
+	e.cfg.Times.Retest = time.Millisecond
 	var muted atomic.Bool
 	var writes atomic.Int64
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) {
