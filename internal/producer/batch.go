@@ -112,7 +112,8 @@ func (b *Batch) store(ctx context.Context, tx store.Querier, lockWait time.Durat
 		if err != nil {
 			return err
 		}
-		if b.resolveInserted(inserted); len(b.jobs) == 0 {
+		b.resolveInserted(inserted)
+		if len(b.jobs) == 0 {
 			return nil
 		}
 		if err := b.resolveExisting(ctx, tx); err != nil {
@@ -191,7 +192,8 @@ func (b *Batch) insertCommitted(ctx context.Context, to store.Handoff, lockWait 
 func (b *Batch) insertInSteps(ctx context.Context, tx store.Querier) (inserted []store.Inserted, err error) {
 	insert := func(tx store.Querier) (err error) {
 		fit, err := b.withinCaps(ctx, tx)
-		if inserted = nil; err == nil && len(fit.jobs) > 0 {
+		inserted = nil
+		if err == nil && len(fit.jobs) > 0 {
 			inserted, err = b.p.cfg.Store.InsertInSteps(ctx, tx, fit.jobs, fit.indexes)
 		}
 		inserted = append(inserted, make([]store.Inserted, len(b.results)-len(inserted))...)

@@ -44,7 +44,8 @@ func (w *commitWatcher) watch(ctx context.Context, id int64) {
 	if len(w.open) == maxWatched {
 		w.open = slices.Delete(w.open, 0, 1)
 	}
-	if w.open = append(w.open, watchedTx{id, time.Now(), context.WithoutCancel(ctx)}); !w.running {
+	w.open = append(w.open, watchedTx{id, time.Now(), context.WithoutCancel(ctx)})
+	if !w.running {
 		w.running = true
 		go w.run() //nolint:contextcheck // each transaction has its own
 	}

@@ -78,7 +78,8 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 			continue
 		case l == nil || counted[key]:
 		case l.RoomFor(job) <= 0:
-			if result.Err = b.p.cfg.ErrBacklogFull; l.Purging {
+			result.Err = b.p.cfg.ErrBacklogFull
+			if l.Purging {
 				result.Err = store.ErrTenantPurging
 			}
 			full.add(*job, b.indexes[i])
@@ -91,7 +92,8 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 		}
 		job.LimitsChecked, admitted = true, append(admitted, i)
 	}
-	if b.keep(admitted); len(full.jobs) == 0 {
+	b.keep(admitted)
+	if len(full.jobs) == 0 {
 		return nil
 	}
 	return full.replay(ctx, tx) // the same request may have taken the last room since the keys were read

@@ -12,7 +12,9 @@ import (
 func TestCallerMayReusePayloadAfterCancellation(t *testing.T) {
 	t.Parallel()
 	p := New(Config{})
-	taken, reused, stored := make(chan bool), make(chan bool), make(chan string)
+	taken := make(chan bool)
+	reused := make(chan bool)
+	stored := make(chan string)
 	p.unlimited.Run = func(_ context.Context, calls []*commitCall) []*commitCall {
 		taken <- true
 		<-reused
