@@ -84,13 +84,18 @@ func (c *circuit) fail(e *Event, retryAfter time.Duration, now time.Time, random
 		return // part of an outage that is over
 	}
 	if len(c.failed) == 0 {
-		c.healthy, c.since, c.failures = false, now, 0
+		c.healthy = false
+		c.since = now
+		c.failures = 0
 	}
-	if c.failures++; len(c.failed) < openAfter && !slices.Contains(c.failed, e.ID) {
+	c.failures++
+	if len(c.failed) < openAfter && !slices.Contains(c.failed, e.ID) {
 		c.failed = append(c.failed, e.ID)
 	}
 	if !c.open && c.failures >= openAfter && len(c.failed) >= minEvents && (retryAfter > 0 || now.Sub(c.since) >= minOutage) {
-		c.open, c.probeAt, c.retryAt = true, now, now.Add(breaker.DefaultCooldown.After(0, random()))
+		c.open = true
+		c.probeAt = now
+		c.retryAt = now.Add(breaker.DefaultCooldown.After(0, random()))
 	}
 	if c.open && retryAfter > 0 {
 		c.probeAt = later(c.probeAt, now.Add(min(retryAfter, maxUntriedWait)))

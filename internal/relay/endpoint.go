@@ -201,7 +201,10 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if result.Class == Accepted {
-		e.succeeded, e.failures, e.failingSince, e.atFault = true, 0, time.Time{}, false
+		e.succeeded = true
+		e.failures = 0
+		e.failingSince = time.Time{}
+		e.atFault = false
 		if e.circuit.succeed(now, e.active) {
 			e.lastDueAt, e.sendTime = now, usualSendTime // estimates from the outage no longer apply
 		}
@@ -236,7 +239,11 @@ func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 		e.succeeded = false
 		return seen, false
 	}
-	e.succeeded, e.failures, e.failingSince, e.atFault, e.gone = false, 0, time.Time{}, false, false
+	e.succeeded = false
+	e.failures = 0
+	e.failingSince = time.Time{}
+	e.atFault = false
+	e.gone = false
 	return seen, true
 }
 

@@ -110,7 +110,8 @@ func (p *endpoints) loop(ctx context.Context) {
 		steps = []func(context.Context) error{p.report, p.forgetIdle}
 	}
 	for wait := time.Duration(0); ; wait = timing.Jitter(cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync), p.r.cfg.Random()) {
-		if timing.Sleep(ctx, wait); ctx.Err() != nil {
+		timing.Sleep(ctx, wait)
+		if ctx.Err() != nil {
 			return
 		}
 		var err error

@@ -22,7 +22,8 @@ const renewBatch = 500
 // renewLeases renews leases that are more than half over, mainly for events whose outcomes cannot be recorded.
 func (r *Relay) renewLeases(ctx context.Context) {
 	for {
-		if timing.Sleep(ctx, r.renewEvery()); ctx.Err() != nil {
+		timing.Sleep(ctx, r.renewEvery())
+		if ctx.Err() != nil {
 			return
 		}
 		due := r.inFlight.toRenew(time.Now())

@@ -45,7 +45,9 @@ func newSimulation(most int) *simulation {
 // event returns a new event that starts now.
 func (sim *simulation) event() *Event {
 	e := &Event{startedAt: sim.now}
-	e.ID, e.CreatedAt, e.Due.At = uuid.New(), sim.now, sim.now
+	e.ID = uuid.New()
+	e.CreatedAt = sim.now
+	e.Due.At = sim.now
 	return e
 }
 

@@ -47,7 +47,8 @@ func (r *Relay) Sample() *Sample { return r.sample.Load() }
 // sampleLoop samples the outbox periodically, so that reading metrics needs no query.
 func (r *Relay) sampleLoop(ctx context.Context) {
 	for wait := time.Duration(0); ; wait = timing.Jitter(r.cfg.SampleInterval, r.cfg.Random()) {
-		if timing.Sleep(ctx, wait); ctx.Err() != nil {
+		timing.Sleep(ctx, wait)
+		if ctx.Err() != nil {
 			return
 		}
 		var outbox store.Outbox
