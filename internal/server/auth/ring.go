@@ -198,7 +198,8 @@ func (r *Ring) refresh() {
 		known, err := r.read(ctx)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.failed, r.failedAt = err, time.Now(); err == nil {
+		r.failed, r.failedAt = err, time.Now()
+		if err == nil {
 			r.known, r.seen = &known, began
 		}
 		r.refreshing = nil
