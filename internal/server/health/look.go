@@ -50,7 +50,9 @@ func (l *look) at(ctx context.Context) (found, bool) {
 func (l *look) run(done chan struct{}) {
 	result := l.ask()
 	l.mu.Lock()
-	l.last, l.askedAt, l.pending = result, time.Now(), nil
+	l.last = result
+	l.askedAt = time.Now()
+	l.pending = nil
 	l.mu.Unlock()
 	close(done)
 }
