@@ -41,7 +41,9 @@ type FieldError struct {
 
 // WriteProblem fills in p's type, title and request ID, and writes it as the response.
 func WriteProblem(w http.ResponseWriter, r *http.Request, p Problem) {
-	p.Type, p.Title, p.RequestID = "about:blank", http.StatusText(p.Status), RequestID(r.Context())
+	p.Type = "about:blank"
+	p.Title = http.StatusText(p.Status)
+	p.RequestID = RequestID(r.Context())
 	if p.Errors == nil {
 		p.Errors = []FieldError{}
 	}
