@@ -164,7 +164,9 @@ func TestWaitReturnsErrShareWhileKeyHasOtherWaiters(t *testing.T) {
 func TestLargeCallIsNotStarved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		total := New(10)
-		small, large, late := total.Part("small"), total.Part("large"), total.Part("late")
+		small := total.Part("small")
+		large := total.Part("large")
+		late := total.Part("late")
 		require.NoError(t, small.Wait(t.Context(), 1))
 		done := make(chan string, 2)
 		go func() { _ = large.Wait(t.Context(), 1000); done <- "large"; large.Release() }()
