@@ -157,7 +157,9 @@ func TestConcurrentProcessesAgreeOnCookieSecret(t *testing.T) {
 func TestSignOutPrunesOnlyExpiredSessions(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	sessions, expired, valid := NewConsoleSessions(db.Pool, db.Schema), uuid.New(), uuid.New()
+	sessions := NewConsoleSessions(db.Pool, db.Schema)
+	expired := uuid.New()
+	valid := uuid.New()
 	require.NoError(t, sessions.End(t.Context(), valid, time.Now().Add(time.Hour)))
 	require.NoError(t, sessions.End(t.Context(), expired, time.Now().Add(-25*time.Hour)))
 	require.NoError(t, sessions.End(t.Context(), uuid.New(), time.Now()))

@@ -43,7 +43,9 @@ func TestSystemPlansCachedOnAnEmptyTableDoNotScanIt(t *testing.T) {
 			return n
 		}
 		must(q.Exec(t.Context(), `set local enable_mergejoin = off`))
-		theirs, before, jobs := value(q, settings), count(), batch()
+		theirs := value(q, settings)
+		before := count()
+		jobs := batch()
 		inserted := must(p.store.Insert(t.Context(), q, jobs, []int{0, 1}))
 		require.Equal(t, inserted[1].ID, must(p.store.ReadBack(t.Context(), q, jobs))[1].ID)
 		require.Equal(t, theirs, value(q, settings))

@@ -107,7 +107,11 @@ func routeNestedInserts(text string) string {
 		return text
 	}
 	before, after, _ := strings.Cut(text, m[0])
-	name, table, alias, given, overriding := m[1], m[2], m[3], m[4], m[5]
+	name := m[1]
+	table := m[2]
+	alias := m[3]
+	given := m[4]
+	overriding := m[5]
 	columns, defaults := strings.Fields(strings.ReplaceAll(given, ",", " ")), ""
 	for _, d := range computedDefaults[table] {
 		if !slices.Contains(columns, d.column) {

@@ -281,7 +281,9 @@ func (j *Claimed) decodeFacts(facts []int64) {
 	j.ExpiresIn = fromMicros(facts[factExpiresIn])
 	j.TriedFor = fromMicros(facts[factTriedFor])
 	j.Recovered = facts[factRecovered] > 0
-	j.Provable, j.InDoubt, j.MayBeDelivered = facts[factDoubt] > 0, facts[factDoubt] > 1, facts[factDoubt] > 2
+	j.Provable = facts[factDoubt] > 0
+	j.InDoubt = facts[factDoubt] > 1
+	j.MayBeDelivered = facts[factDoubt] > 2
 	j.Overdue = fromMicros(facts[factOverdue])
 	j.Blamed = int(facts[factBlamed])
 	j.Unanswered = int(facts[factUnanswered])
@@ -393,9 +395,15 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		if err := rows.Scan(targets...); err != nil {
 			return nil, err
 		}
-		row.Tenant, row.TraceContext, row.Subqueue, row.IdempotencyKey = tenant.String, trace.String, subqueue.String, userKey.String
+		row.Tenant = tenant.String
+		row.TraceContext = trace.String
+		row.Subqueue = subqueue.String
+		row.IdempotencyKey = userKey.String
 		row.Channel, row.RecipientKey = coalesce(channel, lanes[0].Channel), coalesce(key, row.Recipient)
-		row.Priority, row.AttemptCount, row.MaxAttempts = int16(counts>>32), int16(counts>>16), int16(counts) //nolint:gosec // three smallints
+		// counts packs three smallints.
+		row.Priority = int16(counts >> 32)
+		row.AttemptCount = int16(counts >> 16)
+		row.MaxAttempts = int16(counts)
 		row.decodeFacts(facts)
 		jobs = append(jobs, row)
 	}

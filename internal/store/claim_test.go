@@ -351,10 +351,19 @@ func TestClaimReturnsEachFactInItsField(t *testing.T) {
 		b.exec(c.change)
 		jobs, _ := b.claimRanges(1, Range{Priority: 2, Limit: 1})
 		got, want := jobs[0], c.want
-		got.ExpiresIn, got.TriedFor, got.RefusedFor = got.ExpiresIn.Round(time.Hour), got.TriedFor.Round(time.Hour), got.RefusedFor.Round(time.Hour)
+		got.ExpiresIn = got.ExpiresIn.Round(time.Hour)
+		got.TriedFor = got.TriedFor.Round(time.Hour)
+		got.RefusedFor = got.RefusedFor.Round(time.Hour)
 		got.Overdue = got.Overdue.Round(time.Hour)
-		want.Channel, want.Recipient, want.RecipientKey, want.Payload, want.Priority, want.MaxAttempts = "EMAIL", "r", "r", []byte("{}"), 2, 9
-		want.ID, want.Location, want.AttemptCount = got.ID, got.Location, got.AttemptCount
+		want.Channel = "EMAIL"
+		want.Recipient = "r"
+		want.RecipientKey = "r"
+		want.Payload = []byte("{}")
+		want.Priority = 2
+		want.MaxAttempts = 9
+		want.ID = got.ID
+		want.Location = got.Location
+		want.AttemptCount = got.AttemptCount
 		want.NextAttemptAt, want.FirstAttemptAt = got.NextAttemptAt, got.FirstAttemptAt
 		require.Equal(t, want, got, c.change)
 		b.deleteJobs()

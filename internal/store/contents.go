@@ -344,7 +344,9 @@ func (s *Store) PruneContents(ctx context.Context, pool *pgxpool.Pool, after uui
 			var hash string
 			var size int
 			err := row.Scan((*[16]byte)(&done.Last), &hash, &size)
-			hashes, total, done.Read = append(hashes, hash), total+size, done.Read+1
+			hashes = append(hashes, hash)
+			total += size
+			done.Read++
 			return err
 		})
 	})

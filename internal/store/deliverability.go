@@ -138,7 +138,8 @@ func (p *DeliveryPage) add(row pgx.CollectableRow) error {
 		clear(counts) // pgx skips nil destinations
 	}
 	err := row.Scan(append([]any{&p.Last.Tenant, &last, &lastMatch}, counts...)...)
-	if p.Last.ID, p.More = last.Bytes, last.Valid; lastMatch.Valid {
+	p.Last.ID, p.More = last.Bytes, last.Valid
+	if lastMatch.Valid {
 		p.lastMatch = lastMatch.Bytes
 	}
 	if c.Sent > 0 {

@@ -216,9 +216,13 @@ type BucketMove struct {
 
 // MoveBuckets also moves claimed items. It takes the buckets' locks, so that no builder has items with two addresses.
 func (s *Store) MoveBuckets(ctx context.Context, pool *pgxpool.Pool, moves []BucketMove) error {
-	buckets, to, keys := make([]DigestBucket, len(moves)), make([]string, len(moves)), make([]string, len(moves))
+	buckets := make([]DigestBucket, len(moves))
+	to := make([]string, len(moves))
+	keys := make([]string, len(moves))
 	for i := range moves {
-		buckets[i], to[i], keys[i] = moves[i].From, moves[i].Recipient, moves[i].RecipientKey
+		buckets[i] = moves[i].From
+		to[i] = moves[i].Recipient
+		keys[i] = moves[i].RecipientKey
 	}
 	return pinned(ctx, pool, func(b *pgx.Batch) {
 		s.queueDigestLocks(b, buckets)

@@ -107,7 +107,9 @@ func (e ending) ctes() string {
 		if columnReference.MatchString(value) {
 			returned, value = append(returned, value+" as "+c.name), c.name
 		}
-		names, values, selected[c.name] = append(names, c.name), append(values, value), value
+		names = append(names, c.name)
+		values = append(values, value)
+		selected[c.name] = value
 	}
 	if len(unknown) > 0 {
 		panic(fmt.Sprintf("store: outcomeColumns lacks %v", unknown))

@@ -222,7 +222,11 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 	var detailed bool
 	err := row.Scan(&e.ID, &job, &status, &attempts, &topic, &key, &e.Body, timeScanner{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, timeScanner{&e.Due.At},
 		&detailed, &e.Tenant, &e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.Reason)
-	e.JobID, e.Status, e.Topic, e.Key, e.Due.ID = job.Bytes, status.Int16, topic.String, key.String, e.ID
+	e.JobID = job.Bytes
+	e.Status = status.Int16
+	e.Topic = topic.String
+	e.Key = key.String
+	e.Due.ID = e.ID
 	if err == nil && job.Valid {
 		e.Body = eventBody(e.ID, e.JobID, e.Status, attempts.Int16, e.CreatedAt)
 	}

@@ -241,7 +241,9 @@ func TestClaimReturnsAllEventFields(t *testing.T) {
 	require.True(t, e.CreatedAt.Equal(time.Date(2026, 1, 2, 3, 4, 5, 678901000, time.UTC)))
 	require.True(t, e.Due.At.Equal(time.Date(2026, 1, 3, 0, 0, 0, 1000, time.UTC)), "where it stood, not the end of the lease")
 	require.WithinDuration(t, time.Now(), e.ClaimedAt, time.Minute)
-	e.CreatedAt, e.ClaimedAt, e.Due.At = time.Time{}, time.Time{}, time.Time{}
+	e.CreatedAt = time.Time{}
+	e.ClaimedAt = time.Time{}
+	e.Due.At = time.Time{}
 	require.Equal(t, ClaimedEvent{
 		ID: id, Topic: "order.paid", Key: "customer 7", Body: []byte("\x00\xff body"), Due: Mark{ID: id}, Failures: 5,
 	}, e)
@@ -257,7 +259,9 @@ func TestEventIDIsTheSameInGoAndSQL(t *testing.T) {
 	t.Parallel()
 	b := newTestStore(t)
 	for range 100 {
-		job, status, redrives := uuid.Must(uuid.NewV7()), int16(2+rand.IntN(3)), rand.Int32N(1001)
+		job := uuid.Must(uuid.NewV7())
+		status := int16(2 + rand.IntN(3))
+		redrives := rand.Int32N(1001)
 		var id uuid.UUID
 		require.NoError(t, b.Pool.QueryRow(t.Context(), b.sql(`select @event_id($1, $2, $3)`), job, status, redrives).Scan(&id))
 		require.Equal(t, id, eventID(job, status, redrives), "%s, status %d, redrive %d", job, status, redrives)

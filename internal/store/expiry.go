@@ -88,7 +88,8 @@ func (s *Store) FindStale(ctx context.Context, pool *pgxpool.Pool, after uuid.UU
 		each(b, s.sql(findStaleSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
 			var isStale bool
 			err := row.Scan((*[16]byte)(&next), &isStale)
-			if read++; isStale {
+			read++
+			if isStale {
 				stale = append(stale, next)
 			}
 			return err

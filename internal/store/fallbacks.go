@@ -158,7 +158,10 @@ func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, p Primary, err err
 	var dueIn, expiresIn, lateness, after int64
 	err = row.Scan(&fallback, &p.ID, &p.Tenant, &p.Channel, &p.Recipient, &p.RecipientKey, &p.Payload, &p.queued, &p.WaitsFor, &p.Untried, &p.Served,
 		&dueIn, &expiresIn, &lateness, &after)
-	p.DueIn, p.ExpiresIn, p.Lateness, p.After = fromMicros(dueIn), fromMicros(expiresIn), fromMicros(lateness), fromMicros(after)
+	p.DueIn = fromMicros(dueIn)
+	p.ExpiresIn = fromMicros(expiresIn)
+	p.Lateness = fromMicros(lateness)
+	p.After = fromMicros(after)
 	return fallback, p, err
 }
 

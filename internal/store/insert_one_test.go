@@ -24,21 +24,30 @@ func TestInsertValuesStoresTheSameRowsAsABatch(t *testing.T) {
 		stored bool
 		change func(*NewJob)
 	}{
-		"plain":       {true, func(*NewJob) {}},
-		"options":     {true, func(j *NewJob) { j.Options, j.Tenant, j.Park = everyOption, "acme", true }},
-		"delayed":     {true, func(j *NewJob) { j.Delay, j.ExpiresAt = time.Hour, now.Add(2*time.Hour) }},
-		"overdue":     {true, func(j *NewJob) { j.SendAt = now.Add(-time.Hour) }},
-		"own horizon": {true, func(j *NewJob) { j.Tenant, j.LimitsChecked, j.Delay = "limited", true, twoYears }},
-		"too far":     {false, func(j *NewJob) { j.Delay = twoYears }},
-		"expired":     {false, func(j *NewJob) { j.Delay, j.ExpiresAt = 2*time.Hour, now.Add(time.Hour) }},
-		"limited":     {false, func(j *NewJob) { j.Tenant = "limited" }},
+		"plain": {true, func(*NewJob) {}},
+		"options": {true, func(j *NewJob) {
+			j.Options = everyOption
+			j.Tenant = "acme"
+			j.Park = true
+		}},
+		"delayed": {true, func(j *NewJob) { j.Delay, j.ExpiresAt = time.Hour, now.Add(2*time.Hour) }},
+		"overdue": {true, func(j *NewJob) { j.SendAt = now.Add(-time.Hour) }},
+		"own horizon": {true, func(j *NewJob) {
+			j.Tenant = "limited"
+			j.LimitsChecked = true
+			j.Delay = twoYears
+		}},
+		"too far": {false, func(j *NewJob) { j.Delay = twoYears }},
+		"expired": {false, func(j *NewJob) { j.Delay, j.ExpiresAt = 2*time.Hour, now.Add(time.Hour) }},
+		"limited": {false, func(j *NewJob) { j.Tenant = "limited" }},
 	} {
 		job := aJob()
 		c.change(&job)
 		rows := func(in []Inserted, err error) (text string) {
 			require.NoError(t, err, name)
 			got := in[0]
-			if require.Equal(t, c.stored, got.ID != uuid.Nil, name); c.stored {
+			require.Equal(t, c.stored, got.ID != uuid.Nil, name)
+			if c.stored {
 				require.Equal(t, FirstIDAt(got.CreatedAt).String()[:18], got.ID.String()[:18], name)
 				require.NoError(t, b.Pool.QueryRow(ctx, b.store.expand(rowsSQL), got.ID, times, got.CreatedAt, got.ScheduledAt, got.NextAttemptAt).Scan(&text))
 			}

@@ -291,7 +291,9 @@ func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before u
 		before = end
 	}
 	found := slices.DeleteFunc(slices.Clone(f.Found), func(j Job) bool { return !isOlder(j.ID, before) || !f.matches(&j) })
-	all, parts, deadline := Page{}.merge(Page{Jobs: found}, limit), f.parts(), time.Now().Add(within)
+	all := Page{}.merge(Page{Jobs: found}, limit)
+	parts := f.parts()
+	deadline := time.Now().Add(within)
 	for i, part := range parts {
 		page, err := s.scan(ctx, pool, part, before, limit, time.Until(deadline)/time.Duration(min(2, len(parts)-i)))
 		if err != nil {

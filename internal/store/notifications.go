@@ -150,7 +150,9 @@ var (
 )
 
 func registerInsert(c columns[NewJob], handedOff, committing string, parts ...string) statement {
-	options, subqueue, window := "", "''", ""
+	options := ""
+	subqueue := "''"
+	window := ""
 	if len(c) > len(newJobColumns) { // with options
 		options = ", n.group_name, n.digest_window_us, n.user_id, n.templated"
 		window = digestWindowSQL
@@ -413,7 +415,10 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 		var maxAttempts pgtype.Int2
 		var park pgtype.Bool
 		_, err := pgx.ForEachRow(rows, []any{&index, &id, &e.Fingerprint, &recipient, &maxAttempts, &park, &e.Fault, nil}, func() error {
-			e.ID, e.Recipient, e.MaxAttempts, e.Park = id.Bytes, recipient.String, maxAttempts.Int16, park.Bool
+			e.ID = id.Bytes
+			e.Recipient = recipient.String
+			e.MaxAttempts = maxAttempts.Int16
+			e.Park = park.Bool
 			existing[index] = e
 			return nil
 		})

@@ -238,7 +238,10 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 			return 0, err
 		}
 		if !e.device && !r.Silent && !slices.ContainsFunc(others, func(o Suppression) bool { return o.SameScope(&e) }) {
-			e.Provider, e.CreatedAt, e.Automatic, e.Event = "", r.time(), true, r.Event
+			e.Provider = ""
+			e.CreatedAt = r.time()
+			e.Automatic = true
+			e.Event = r.Event
 			events = append(events, e)
 		}
 	}

@@ -61,7 +61,10 @@ func scanParked(row pgx.CollectableRow) (e ParkedEvent, err error) {
 	var status pgtype.Int2
 	var topic, key, endpoint, lastError pgtype.Text
 	err = row.Scan(&e.ID, &job, &status, &topic, &key, &endpoint, &e.Reason, &lastError, &e.Failures, timeScanner{&e.CreatedAt}, timeScanner{&e.ParkedAt})
-	e.JobID, e.Status, e.Topic, e.Key = job.Bytes, status.Int16, topic.String, key.String
+	e.JobID = job.Bytes
+	e.Status = status.Int16
+	e.Topic = topic.String
+	e.Key = key.String
 	e.Endpoint, e.LastError = endpoint.String, lastError.String
 	return e, err
 }

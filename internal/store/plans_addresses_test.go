@@ -26,7 +26,9 @@ func (p *planTables) checkAddresses(t *testing.T) {
 		e := Erasure{Of: RecipientKey{Key: "au101"}, Tenant: tenant, ByAddress: true}
 		batch := e.args(pgUUID(uuid.Nil), planBatch)
 		list := p.listPlan(Filter{Tenant: tenant, Addresses: []RecipientKey{e.Of}}.parts()[0], uuid.Max)
-		list.indexScan, list.reads, list.pages = "", []string{index, jobByID, queueByID, outcomeByID}, 150
+		list.indexScan = ""
+		list.reads = []string{index, jobByID, queueByID, outcomeByID}
+		list.pages = 150
 		_, forms := p.store.forms(nil, []string{e.Of.Key}, address.Dropped(), true, 1000)
 		if tenant != nil {
 			forms = append(forms, tenant)

@@ -60,7 +60,9 @@ func tenantName(tenant *string) string {
 
 // recipientPlans must read only the recipient's jobs, although its tenant has nearly half of all jobs.
 func (p *planTables) recipientPlans() map[string]planned {
-	many, recipient, index := "many", "u1000", "notifications_tenant_recipient"
+	many := "many"
+	recipient := "u1000"
+	index := "notifications_tenant_recipient"
 	e := Erasure{Of: RecipientKey{Key: recipient}, Tenant: &many}
 	list := p.listPlan(Filter{Tenant: &many, RecipientKey: &recipient}, uuid.Max)
 	list.pages = 150
@@ -74,7 +76,9 @@ func (p *planTables) recipientPlans() map[string]planned {
 
 // tenantPlans cover queries for one tenant or all. They must use a tenant index where one exists.
 func (p *planTables) tenantPlans(tenant *string) map[string]planned {
-	recipient, ended, latest := "notifications_recipient_key", "notification_outcomes_status", jobByID
+	recipient := "notifications_recipient_key"
+	ended := "notification_outcomes_status"
+	latest := jobByID
 	if tenant != nil {
 		ended = "notification_outcomes_tenant_status"
 	}
@@ -154,7 +158,10 @@ func (p *planTables) listPlans() map[string]planned {
 
 // allFilters are the combinations of filters; a tenant's name may be empty.
 func allFilters() (filters []Filter) {
-	rare, none, recipient, channel := "rare", "", "hot", "SMS"
+	rare := "rare"
+	none := ""
+	recipient := "hot"
+	channel := "SMS"
 	for _, tenant := range []*string{nil, &none, &rare} {
 		for _, r := range []*string{nil, &recipient} {
 			for _, c := range []*string{nil, &channel} {

@@ -71,7 +71,10 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	p.store.UseDeliveries()
 	const key, due, deferred, log = "webhook_deliveries_pkey", "webhook_deliveries_due", "webhook_deliveries_deferred", "webhook_deliveries_log"
 	const byID, byName = "tenant_endpoints_pkey", "tenant_endpoints_name"
-	endpoint, id, ids, start := anID.String(), pgUUID(anID), uuids(p.ids()), lowAt(Mark{})
+	endpoint := anID.String()
+	id := pgUUID(anID)
+	ids := uuids(p.ids())
+	start := lowAt(Mark{})
 	_, forms := p.store.forms(nil, []string{"a"}, []string{" "}, true, 0)
 	plans := map[string]planned{
 		"claim":            {sql: p.store.sql(claimDeliveriesSQL), args: []any{start, id, planBatch, 1, id, "w", 1}, reads: []string{due, key}},

@@ -234,7 +234,9 @@ func (s *Store) ContinuePurge(ctx context.Context, pool *pgxpool.Pool, tenant st
 
 func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c purgeCursor, actor string) (err error) {
 	i := max(0, slices.IndexFunc(purgeSteps, func(step purgeStep) bool { return step.name == c.step })) // another release may have other steps
-	step, read, jobs := purgeSteps[i], 0, 0
+	step := purgeSteps[i]
+	read := 0
+	jobs := 0
 	if step.name != c.step {
 		c = purgeCursor{step: step.name}
 	}

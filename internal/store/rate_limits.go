@@ -331,7 +331,8 @@ func (s *Store) AdmitFirst(
 	locks := make([]int64, len(jobs))
 	var withUsage []FirstAdmission
 	for i := range jobs {
-		if locks[i] = jobs[i].Lock; jobs[i].Usage != nil {
+		locks[i] = jobs[i].Lock
+		if jobs[i].Usage != nil {
 			withUsage = append(withUsage, jobs[i])
 		}
 	}

@@ -82,7 +82,9 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 		if err != nil {
 			return err
 		}
-		ids, topics, bodies = append(ids, e.ID.String()), append(topics, e.Type), append(bodies, string(body))
+		ids = append(ids, e.ID.String())
+		topics = append(topics, e.Type)
+		bodies = append(bodies, string(body))
 	}
 	if err == nil && ids != nil {
 		_, err = q.Exec(ctx, s.sql(restoreEventsSQL), ids, topics, bodies)

@@ -272,7 +272,10 @@ func scanRequestEvent(row pgx.CollectableRow) (e DetailedEvent, err error) {
 	err = row.Scan(&body.JobID, &body.Outcome, &body.DecidedBy, &body.Sequence, timeScanner{&at}, &e.Reason, &e.Tenant, &e.Channel,
 		&e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.RecipientKey)
 	body.Timestamp = at.UTC().Format("2006-01-02T15:04:05.000Z")
-	e.ID, e.Topic, e.JobID, e.Key = body.EventID, body.Type, body.JobID, body.JobID.String()
+	e.ID = body.EventID
+	e.Topic = body.Type
+	e.JobID = body.JobID
+	e.Key = body.JobID.String()
 	e.Body, _ = json.Marshal(body) // these types always encode
 	return e, err
 }

@@ -180,7 +180,9 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 			return err
 		}
 		if n < len(ids) { // the next batch continues after the last job that fits
-			ids, done.Read, done.Last = ids[:n], limit, ids[n-1].Bytes
+			ids = ids[:n]
+			done.Read = limit
+			done.Last = ids[n-1].Bytes
 		}
 		s.queueDeleteOld(remove, ids, keep, &done)
 		return tx.SendBatch(ctx, remove).Close()
@@ -198,7 +200,8 @@ func (s *Store) archive(ctx context.Context, tx pgx.Tx, ids []pgtype.UUID, take 
 	if err != nil {
 		return 0, err
 	}
-	if n = len(ids); fit < len(jobs) {
+	n = len(ids)
+	if fit < len(jobs) {
 		n = slices.Index(ids, pgUUID(jobs[fit-1].Job.ID)) + 1
 	}
 	if err := take(tx, jobs[:fit]); err != nil {

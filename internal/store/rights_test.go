@@ -63,10 +63,14 @@ func textsOf(s *Store) map[string]string {
 		texts[fmt.Sprint(i)] = text
 	}
 	keys := NewAPIKeys(s.schema) // the grants allow only reading them
-	texts["holdingKeys"], texts["anyKey"], texts["listKeys"] = keys.hold, keys.any, keys.list
+	texts["holdingKeys"] = keys.hold
+	texts["anyKey"] = keys.any
+	texts["listKeys"] = keys.list
 	sessions := NewConsoleSessions(nil, s.schema)
 	texts["readSeal"], texts["makeSeal"] = sessions.read, sessions.make
-	texts["sessionEnded"], texts["endSession"], texts["pruneSignouts"] = sessions.ended, sessions.end, sessions.prune
+	texts["sessionEnded"] = sessions.ended
+	texts["endSession"] = sessions.end
+	texts["pruneSignouts"] = sessions.prune
 	// EXPLAIN does not check the statements inside backlog_room(), so these stand in for them.
 	texts["lockBacklogs"] = s.expand(`select id from @tenant_backlogs for update skip locked`)
 	texts["deleteBacklogs"] = s.expand(`delete from @tenant_backlogs`)

@@ -227,7 +227,8 @@ func (s *Store) SetRecordEvents(ctx context.Context, pool *pgxpool.Pool, on bool
 		change = startEventsSQL
 	}
 	return pinnedAsync(ctx, pool, func(b *pgx.Batch) {
-		if b.Queue(s.sql(change)); on {
+		b.Queue(s.sql(change))
+		if on {
 			var k Secret
 			_, _ = rand.Read(k[:]) // never fails
 			b.Queue(s.sql(createSecretSQL), k[:])

@@ -103,7 +103,8 @@ func (s *Store) Advanced(ctx context.Context, pool *pgxpool.Pool) (now time.Time
 select statement_timestamp(), exists (select from pg_tables where schemaname = $1 and tablename = 'notifyqtest_advances')`
 	var used bool
 	var sum int64
-	if err = pool.QueryRow(ctx, usedSQL, s.schema).Scan(&now, &used); used {
+	err = pool.QueryRow(ctx, usedSQL, s.schema).Scan(&now, &used)
+	if used {
 		err = pool.QueryRow(ctx, s.expand(`select coalesce(sum(micros), 0)::bigint from @notifyqtest_advances`)).Scan(&sum)
 	}
 	return now, fromMicros(sum), err

@@ -319,7 +319,9 @@ type Tally struct {
 
 // Merge adds another tally for the same channel and status.
 func (t *Tally) Merge(o *Tally) {
-	t.Count, t.Late, t.MostLate = t.Count+o.Count, t.Late+o.Late, max(t.MostLate, o.MostLate)
+	t.Count += o.Count
+	t.Late += o.Late
+	t.MostLate = max(t.MostLate, o.MostLate)
 }
 
 var addOutcomesSQL = register(`

@@ -85,7 +85,8 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 		if e.Erased || e.HashOnly || !e.Event && !e.Automatic {
 			continue
 		}
-		if e.id = uuid.Must(uuid.NewV7()); e.Event {
+		e.id = uuid.Must(uuid.NewV7())
+		if e.Event {
 			events = append(events, e)
 		}
 		if !e.AllTenants && !e.Guessed {

@@ -218,7 +218,9 @@ func storable(secret *Secret, entries []Suppression) []Suppression {
 			e.Source = FromPreference
 		}
 		if e.Erased || e.HashOnly {
-			e.Address, e.Code, e.JobID = "", "", uuid.Nil
+			e.Address = ""
+			e.Code = ""
+			e.JobID = uuid.Nil
 		}
 		if !e.Erased || !e.Undeliverable() {
 			kept = append(kept, e)
@@ -502,7 +504,9 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n
 	err = query(ctx, q, s.expand(removeSuppressionsSQL, "{source}", source, "{result}", suppressionFieldsSQL), args, collectSuppressions(&gone))
 	for _, e := range gone {
 		if e.isOptOut() && (e.Address != "" || r.Source != SourceNational) { // a HashOnly entry had no event either
-			e.CreatedAt, e.Automatic, e.Event = r.time(), true, r.Event
+			e.CreatedAt = r.time()
+			e.Automatic = true
+			e.Event = r.Event
 			optOuts = append(optOuts, e)
 		}
 	}

@@ -248,7 +248,9 @@ func quotaArgs(quotas []quotaRead, full bool) []any {
 	var jobs []uuid.UUID
 	for i := range quotas {
 		q := &quotas[i]
-		q.firstJob, q.lastJob, jobs = len(jobs)+1, len(jobs)+len(q.Jobs), append(jobs, q.Jobs...)
+		q.firstJob = len(jobs) + 1
+		q.lastJob = len(jobs) + len(q.Jobs)
+		jobs = append(jobs, q.Jobs...)
 	}
 	args := []any{
 		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Tenant) }),
@@ -266,7 +268,10 @@ func quotaArgs(quotas []quotaRead, full bool) []any {
 
 func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 	for _, q := range quotas {
-		q.Sent, q.idle, q.Reservations, q.oldest = make(map[Day]int64), make(map[Day]int64), nil, time.Time{}
+		q.Sent = make(map[Day]int64)
+		q.idle = make(map[Day]int64)
+		q.Reservations = nil
+		q.oldest = time.Time{}
 	}
 	var (
 		number            int
@@ -291,7 +296,10 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		} else {
 			r.Copies = 0
 		}
-		switch r.QuotaKey, r.JobID, r.Token = q.QuotaKey, job.Bytes, token.Bytes; {
+		r.QuotaKey = q.QuotaKey
+		r.JobID = job.Bytes
+		r.Token = token.Bytes
+		switch {
 		case job.Valid:
 			r.Channel = cmp.Or(subchannel.String, q.Channel)
 			q.Reservations = append(q.Reservations, r)

@@ -132,7 +132,8 @@ func scanTenantLimits(row pgx.CollectableRow) (l TenantLimits, err error) {
 	if err == nil && options != nil {
 		err = json.Unmarshal(options, &l.LimitOptions)
 	}
-	if l.Horizon = fromMicros(horizon); err == nil && quotas != "{}" {
+	l.Horizon = fromMicros(horizon)
+	if err == nil && quotas != "{}" {
 		err = json.Unmarshal([]byte(quotas), &l.Quotas)
 	}
 	return l, err

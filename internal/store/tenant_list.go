@@ -62,7 +62,8 @@ func (s *Store) TenantBacklogs(ctx context.Context, pool *pgxpool.Pool, tenants 
 				var tenant string
 				var jobs int
 				err := row.Scan(&tenant, &jobs)
-				if found[tenant] = (TenantBacklog{Jobs: min(jobs, share), Capped: jobs > share}); jobs > share {
+				found[tenant] = (TenantBacklog{Jobs: min(jobs, share), Capped: jobs > share})
+				if jobs > share {
 					capped = append(capped, tenant)
 				}
 				return err

@@ -69,7 +69,8 @@ func Atomically(ctx context.Context, q Querier, lock *Lock, do func(u *Unit) err
 			if err := checkEncoding(conn); err != nil {
 				return err
 			}
-			if u.send = q.SendBatch; !traitsOf(conn).textual {
+			u.send = q.SendBatch
+			if !traitsOf(conn).textual {
 				u.preparing = conn
 			}
 		}
@@ -81,7 +82,9 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(
 	if err := checkEncoding(conn); err != nil {
 		return err
 	}
-	u.q, u.send, u.savepoint = conn, conn.SendBatch, ""
+	u.q = conn
+	u.send = conn.SendBatch
+	u.savepoint = ""
 	err := u.run(ctx, beginSQL, lock, do)
 	if err == nil {
 		u.Defer(`select `+committingSQL+`, `+durabilityWriteSQL, nil, nil)
@@ -165,7 +168,8 @@ func (u *Unit) Defer(sql string, args []any, collect func(rows pgx.Rows) error) 
 // Flush runs the deferred statements.
 func (u *Unit) Flush(ctx context.Context) error {
 	all := u.pending
-	if u.pending = nil; u.open || u.preparing == nil || len(all) <= openingStatements {
+	u.pending = nil
+	if u.open || u.preparing == nil || len(all) <= openingStatements {
 		return u.execute(ctx, all)
 	}
 	return u.openSavepoint(ctx, all[:openingStatements], all[openingStatements:])

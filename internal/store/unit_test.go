@@ -35,7 +35,9 @@ func TestAUnitSurvivesAFailureWhateverPgxHasCached(t *testing.T) {
 		for mode := pgx.QueryExecModeCacheStatement; mode <= pgx.QueryExecModeSimpleProtocol; mode++ {
 			t.Run(fmt.Sprint(name, ", ", mode), func(t *testing.T) {
 				cfg := b.Pool.Config().ConnConfig
-				cfg.DefaultQueryExecMode, cfg.StatementCacheCapacity, cfg.DescriptionCacheCapacity = mode, 8, 8
+				cfg.DefaultQueryExecMode = mode
+				cfg.StatementCacheCapacity = 8
+				cfg.DescriptionCacheCapacity = 8
 				conn, err := pgx.ConnectConfig(ctx, cfg)
 				require.NoError(t, err)
 				defer func() { _ = conn.Close(ctx) }()
