@@ -233,7 +233,9 @@ func checkObjects(ctx context.Context, db Querier, name string) error {
 	case err != nil:
 		return fmt.Errorf("check the schema's tables: %w", err)
 	case missing:
-		e.Problem, e.Right, e.Role = ObjectMissing, "", ""
+		e.Problem = ObjectMissing
+		e.Right = ""
+		e.Role = ""
 	case e.Right == "policy":
 		e.Problem, e.Right = RowsHidden, ""
 	default:
