@@ -30,10 +30,14 @@ func notifyCalls(o options) []measurement {
 	lasting := o.lasting(5*time.Second, 100*time.Millisecond)
 	articles := task{Do: "notifyq notices", Jobs: o.n(usersPerCall, 20), Lasting: lasting}
 	pdf := articles
-	articles.Articles, articles.ArticleBytes, pdf.PDFBytes = 200, 200, 1_000_000
+	articles.Articles = 200
+	articles.ArticleBytes = 200
+	pdf.PDFBytes = 1_000_000
 	var calls []contender
 	for _, c := range []contender{{"pgx", task{Do: "notifyq call"}}, {"database/sql", task{Do: "notifyq call", SQL: true}}, {"river", task{Do: "river call"}}} {
-		c.task.Jobs, c.task.Inbox, c.task.Lasting = o.n(10_000, 100), true, lasting
+		c.task.Jobs = o.n(10_000, 100)
+		c.task.Inbox = true
+		c.task.Lasting = lasting
 		far := c.task
 		far.Far = true
 		calls = append(calls, c, contender{c.name + ", far", far})

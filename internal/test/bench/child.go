@@ -114,7 +114,9 @@ func runChild(ctx context.Context, t task) (figures, error) {
 	}
 	var output, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, childArg)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &output, &stderr
+	cmd.Stdin = bytes.NewReader(input)
+	cmd.Stdout = &output
+	cmd.Stderr = &stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = 15 * time.Second
 	if err := cmd.Run(); err != nil {

@@ -49,7 +49,9 @@ type listCase struct {
 
 func listCases(start time.Time) map[string]listCase {
 	const fax = "FAX"
-	sent, failed, pending := notifyq.StatusSent, notifyq.StatusFailed, notifyq.StatusPending
+	sent := notifyq.StatusSent
+	failed := notifyq.StatusFailed
+	pending := notifyq.StatusPending
 	return map[string]listCase{
 		"all":                     {notifyq.ListParams{}, fullPage},
 		"sent SMS of a tenant":    {notifyq.ListParams{Status: sent, Channel: notifyq.ChannelSMS, Tenant: "large"}, fullPage},
@@ -97,7 +99,9 @@ func measureLists(ctx context.Context, t task) (figures, error) {
 				return nil, fmt.Errorf("%s: %w", name, err)
 			}
 			out[name] = max(out[name], milliseconds(time.Since(began)))
-			found, c.filter.Cursor, more = found+len(page.Jobs), page.Next, page.Next != ""
+			found += len(page.Jobs)
+			c.filter.Cursor = page.Next
+			more = page.Next != ""
 		}
 		if min(found, fullPage) != c.want {
 			return nil, fmt.Errorf("%s: found %d jobs, want %d", name, found, c.want)

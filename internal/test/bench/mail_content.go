@@ -93,7 +93,9 @@ func (s *mailSink) checkContent(to string, data []byte) error {
 		return err
 	}
 	decoded, err := io.ReadAll(quotedprintable.NewReader(m.Body))
-	html, name, link := string(decoded), userName(userNumber(to)), strings.Trim(m.Header.Get("List-Unsubscribe"), "<>")
+	html := string(decoded)
+	name := userName(userNumber(to))
+	link := strings.Trim(m.Header.Get("List-Unsubscribe"), "<>")
 	switch {
 	case err != nil:
 		return err

@@ -64,7 +64,9 @@ func notification(t task, i int) notifyq.Notification {
 		n.Tenant = fmt.Sprintf("tenant-%d", i%t.Tenants)
 	}
 	if t.Gated {
-		n.Group, n.Category, n.TimeZone = "campaign", "marketing", "Europe/Berlin"
+		n.Group = "campaign"
+		n.Category = "marketing"
+		n.TimeZone = "Europe/Berlin"
 	}
 	return n
 }

@@ -11,7 +11,11 @@ import (
 // realistic gives a task 100 tenants with rate, quota and backlog limits that are never reached. Its jobs also have a group,
 // a category with quiet hours, a recipient limit and a suppression list.
 func realistic(t *task) {
-	t.Tenants, t.TenantLimits, t.Gated, t.Limited, t.Suppressions = 100, true, true, true, 10_000
+	t.Tenants = 100
+	t.TenantLimits = true
+	t.Gated = true
+	t.Limited = true
+	t.Suppressions = 10_000
 }
 
 func realisticDrain(o options) measurement {

@@ -29,9 +29,14 @@ func inTransactions(o options) []measurement {
 	inRiver := func(t *task) { t.Do = strings.Replace(t.Do, "notifyq", "river", 1) }
 	tuned, apart := func(t *task) { t.Untuned = false }, func(t *task) { t.Apart = true }
 	held := func(t *task) { t.Held, t.Lasting = true, o.lasting(10*time.Minute, t.Lasting) }
-	steady, first, busy, enqueue := plain, plain, plain, plain
+	steady := plain
+	first := plain
+	busy := plain
+	enqueue := plain
 	steady.PerSecond, steady.Lasting = 100, o.lasting(15*time.Second, 100*time.Millisecond)
-	first.PerSecond, first.Lasting, first.Idle = 1, time.Second, o.lasting(time.Minute, time.Millisecond)
+	first.PerSecond = 1
+	first.Lasting = time.Second
+	first.Idle = o.lasting(time.Minute, time.Millisecond)
 	busy.Clients, busy.Lasting = 16, o.lasting(15*time.Second, 100*time.Millisecond)
 	enqueue.Do, enqueue.Jobs = "interleaved enqueue", o.n(5000, 20)
 	slow := steady
