@@ -53,7 +53,9 @@ func serveInbox(t *testing.T) *inboxSite {
 	require.NoError(t, err)
 	s.people, err = users.New(s.db.Pool, queue, users.Config{})
 	require.NoError(t, err)
-	inbox, email, push := users.Via{Channel: users.Inbox}, users.Via{Channel: notifyq.ChannelEmail}, users.Via{Channel: notifyq.ChannelPush, OptIn: true}
+	inbox := users.Via{Channel: users.Inbox}
+	email := users.Via{Channel: notifyq.ChannelEmail}
+	push := users.Via{Channel: notifyq.ChannelPush, OptIn: true}
 	require.NoError(t, s.people.SetCategory(ctx, "activity", users.Category{Title: "Mentions and reviews", Via: []users.Via{inbox, email, push}}))
 	require.NoError(t, s.people.SetCategory(ctx, "billing", users.Category{Title: "Invoices", Via: []users.Via{email}}))
 	require.NoError(t, queue.Policies().Set(ctx, "billing", notifyq.Policy{Essential: true}, notifyq.Operation{}))
@@ -99,7 +101,8 @@ func (s *inboxSite) serveApp(w http.ResponseWriter, r *http.Request) {
 			id = s.signedIn.Load().(string)
 		}
 		token, err := s.people.Token(r.Context(), id, time.Duration(s.lifetime.Load()))
-		if s.tokens.Add(1); err != nil {
+		s.tokens.Add(1)
+		if err != nil {
 			w.WriteHeader(http.StatusUnauthorized)
 		}
 		fmt.Fprint(w, token)

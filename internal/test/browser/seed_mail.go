@@ -20,9 +20,13 @@ func (m *incident) seedMail(ctx context.Context) error {
 	var reports []notifyq.Report
 	for i := range 40 {
 		n := sample{name: "news", channel: notifyq.ChannelEmail, recipient: "reader#@example.com"}.notification(i)
-		n.Tenant, n.Category, n.Group = "retail", "newsletter", "october-issue"
+		n.Tenant = "retail"
+		n.Category = "newsletter"
+		n.Group = "october-issue"
 		if i < 8 {
-			n.Tenant, n.Category, n.Group = hostileTenant, "a-category-with-a-very-long-name-that-cannot-fit", strings.Repeat("<b>wide</b>", 5)
+			n.Tenant = hostileTenant
+			n.Category = "a-category-with-a-very-long-name-that-cannot-fit"
+			n.Group = strings.Repeat("<b>wide</b>", 5)
 		}
 		made, err := m.client.Schedule(ctx, n)
 		if err != nil {
@@ -30,7 +34,9 @@ func (m *incident) seedMail(ctx context.Context) error {
 		}
 		r := notifyq.Report{Provider: "ses", JobID: made.ID, Kind: kinds[i%len(kinds)]}
 		if r.Kind == notifyq.ReportBounced {
-			r.Code, r.Detail, m.bounced = "5.1.1", "550 5.1.1 <"+n.Recipient+">: no such mailbox", made.ID
+			r.Code = "5.1.1"
+			r.Detail = "550 5.1.1 <" + n.Recipient + ">: no such mailbox"
+			m.bounced = made.ID
 		}
 		reports = append(reports, r)
 	}

@@ -21,7 +21,10 @@ func (m *incident) seedOptions(ctx context.Context) error {
 		},
 		&m.digestItem: {IdempotencyKey: "comment-88", Digest: &notifyq.Digest{Key: "reviews", Window: time.Hour}},
 	} {
-		n.Channel, n.Recipient, n.Payload, n.Delay = notifyq.ChannelEmail, "eve@example.com", text, time.Hour
+		n.Channel = notifyq.ChannelEmail
+		n.Recipient = "eve@example.com"
+		n.Payload = text
+		n.Delay = time.Hour
 		made, err := retail.Schedule(ctx, n)
 		if err != nil {
 			return err
@@ -78,7 +81,8 @@ func (m *incident) seedRoutine(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if last = made.Job; n.Fallback != nil {
+		last = made.Job
+		if n.Fallback != nil {
 			m.unusedFallback = last.FallbackID
 		}
 	}
