@@ -85,7 +85,9 @@ func (c *conn) wait(fresh bool) bool {
 	p := c.proxy
 	for {
 		p.mu.Lock()
-		delay, stalled, changed := p.delay, p.stalls > 0, p.changed
+		delay := p.delay
+		stalled := p.stalls > 0
+		changed := p.changed
 		p.mu.Unlock()
 		if !stalled {
 			return delay == 0 || !fresh || receive(time.After(delay), c.closed)
