@@ -86,7 +86,9 @@ func inScenario(i int, r request, random *rand.Rand) request {
 	}
 	if item {
 		// Without a text, workers with and without templates send the same default summary. The members are sorted, as in textPayload.
-		r.Channel, r.Recipient, r.Payload = notifyq.ChannelEmail, groupOf(i)+"@example.test", fmt.Appendf(nil, `{"n":%d,"note":"hello"}`, i)
+		r.Channel = notifyq.ChannelEmail
+		r.Recipient = groupOf(i) + "@example.test"
+		r.Payload = fmt.Appendf(nil, `{"n":%d,"note":"hello"}`, i)
 		r.Digest = &digestRequest{Key: fmt.Sprint("post-", i%2), WindowSeconds: int(digestWindow.Seconds())}
 		return r
 	}

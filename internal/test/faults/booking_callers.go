@@ -43,7 +43,9 @@ type bookingCallers struct {
 
 // addScenarios assigns the first jobs requests to scenarios.
 func (s *system) addScenarios(jobs int) {
-	s.callers.scenarios, s.callers.workload, s.callers.next = jobs/scenarioSize, s.runScenarios, jobs
+	s.callers.scenarios = jobs / scenarioSize
+	s.callers.workload = s.runScenarios
+	s.callers.next = jobs
 	s.gateway.scenarios = s.callers.scenarios
 }
 

@@ -50,7 +50,9 @@ func (d *diary) String() string {
 func (s *system) accountForDay(r *report, jobs map[uuid.UUID]entry) {
 	from, to := s.history.last(provider)
 	d := s.gateway.diary(from, to)
-	d.Day, d.Jobs, d.Sent = s.cfg.Day, len(jobs), s.checkSent(r, jobs)
+	d.Day = s.cfg.Day
+	d.Jobs = len(jobs)
+	d.Sent = s.checkSent(r, jobs)
 	if s.cfg.Timed && d.First > comeback+lateness {
 		r.violate("recovery", "nothing was delivered for %v after the provider recovered", d.First)
 	}

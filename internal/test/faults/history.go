@@ -159,7 +159,8 @@ func (h *history) barred(who string, from, until time.Time) (by string) {
 		if d.from.Sub(idle) > writing {
 			return ""
 		}
-		if idle = end; by == "" {
+		idle = end
+		if by == "" {
 			by = string(d.what)
 		}
 	}

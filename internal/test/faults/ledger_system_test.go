@@ -67,7 +67,9 @@ func TestSystemLedgerDetectsLossesAndDuplicates(t *testing.T) {
 			"repeated",
 			func() {
 				again := last
-				again.at, again.attempt, again.ending = last.at+1, last.attempt+1, recognized
+				again.at = last.at + 1
+				again.attempt = last.attempt + 1
+				again.ending = recognized
 				s.gateway.calls[victim] = append([]call{}, append(calls, again)...)
 			},
 			func() { s.gateway.calls[victim] = calls },

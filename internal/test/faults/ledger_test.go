@@ -20,7 +20,9 @@ func ledgerOf(t *testing.T, calls ...[]call) (*system, map[uuid.UUID]entry) {
 	s.callers = &callers{requests: requests{seed: 1, rate: 500}}
 	s.gateway = &gateway{callers: []string{"worker-1", "worker-2"}, calls: map[uuid.UUID][]call{}}
 	s.rogue = &rogue{journal: &journal{said: map[string]int{"job.rate_limited": 1}}}
-	jobs, hot, i := map[uuid.UUID]entry{}, "", 0
+	jobs := map[uuid.UUID]entry{}
+	hot := ""
+	i := 0
 	for _, c := range calls {
 		for ; ; i++ {
 			recipient := s.callers.at(i).Recipient

@@ -53,7 +53,9 @@ func begin(t *testing.T) {
 // assembled starts a system without running a fault plan. The test supplies the jobs.
 func assembled(t *testing.T, cfg config) *system {
 	t.Helper()
-	cfg.Out, cfg.Every, cfg.Workers = lines{t}, time.Hour, max(cfg.Workers, 1)
+	cfg.Out = lines{t}
+	cfg.Every = time.Hour
+	cfg.Workers = max(cfg.Workers, 1)
 	cfg.Binaries = binaries.Dir(t)
 	if cfg.Jobs == 0 {
 		cfg.Jobs, cfg.For = 1, time.Second

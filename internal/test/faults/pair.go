@@ -88,7 +88,9 @@ func (s *server) promote(ctx context.Context) error {
 	if err := on(ctx, s.standby, `select pg_promote()`); err != nil {
 		return fmt.Errorf("promote: %w", err)
 	}
-	s.former, s.db, s.standby = s.db, s.standby, nil
+	s.former = s.db
+	s.db = s.standby
+	s.standby = nil
 	_, port, _ := net.SplitHostPort(s.address())
 	var number uint32
 	if _, err := fmt.Sscan(port, &number); err != nil {

@@ -36,7 +36,9 @@ func runPoisoned(ctx context.Context, c config, poisoned int) error {
 	var rates []*rate
 	broken := false
 	for _, n := range []int{0, poisoned, 0} {
-		c.Jobs, c.Poison, c.Takes = healthy+n, 0, busyAnswer
+		c.Jobs = healthy + n
+		c.Poison = 0
+		c.Takes = busyAnswer
 		if n > 0 {
 			c.Poison = c.Jobs / n
 		}

@@ -74,7 +74,9 @@ func (r *rogue) begin(ctx context.Context) error {
 	}
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan error, 1)
-	r.stop, r.ended, r.client = stop, ended, client
+	r.stop = stop
+	r.ended = ended
+	r.client = client
 	go pprof.Do(running, pprof.Labels(goroutineLabel, r.link.Addr()), func(running context.Context) {
 		err := worker.Run(running)
 		pool.Close()

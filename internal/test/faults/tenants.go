@@ -36,7 +36,8 @@ func encryptionKey() string { return base64.StdEncoding.EncodeToString(make([]by
 // ofTenant gives request i a tenant.
 func ofTenant(i int, r request) request {
 	r.tenant, r.Category = tenants()[i%len(tenants())], tenantCategory
-	if r.Recipient = fmt.Sprintf("r%d@example.test", i); i%25 == 0 {
+	r.Recipient = fmt.Sprintf("r%d@example.test", i)
+	if i%25 == 0 {
 		r.Channel, r.Recipient = notifyq.ChannelEmail, suppressedRecipient
 	}
 	return r

@@ -78,7 +78,9 @@ func (s *system) addUsers(ctx context.Context) error {
 func (s *system) sendNotices(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.For+s.cfg.Settle)
 	defer cancel()
-	c, began, notices := bookingCallers{callers: s.callers}, time.Now(), len(s.members)/usersPerNotice
+	c := bookingCallers{callers: s.callers}
+	began := time.Now()
+	notices := len(s.members) / usersPerNotice
 	post := func(path, body string) {
 		c.retry(ctx, "POST "+path, func(ctx context.Context) error {
 			_, err := c.post(ctx, path, body)
@@ -92,7 +94,8 @@ func (s *system) sendNotices(ctx context.Context) {
 			var to, changes []string
 			first, end := n*usersPerNotice, (n+1)*usersPerNotice
 			for i := first; i < end; i++ {
-				if to = append(to, `"`+userID(i)+`"`); i%2 == 0 {
+				to = append(to, `"`+userID(i)+`"`)
+				if i%2 == 0 {
 					changes = append(changes, fmt.Sprintf(`{"id":%q,"addresses":{"EMAIL":%q}}`, userID(i), movedPrefix+firstAddress(i)))
 				}
 			}
