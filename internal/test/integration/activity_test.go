@@ -27,7 +27,9 @@ func TestListByCreationTime(t *testing.T) {
 	b := newBundle(t)
 	jobs := []notifyq.Job{b.failedWith("x"), b.failedWith("x"), b.failedWith("x"), b.failedWith("x")}
 	for _, p := range []notifyq.ListParams{{}, {Status: notifyq.StatusFailed}, {Error: "x"}, {Search: "failed"}, {Search: jobs[0].Recipient}} {
-		p.Since, p.Until, p.Limit = jobs[1].CreatedAt, jobs[3].CreatedAt, 1
+		p.Since = jobs[1].CreatedAt
+		p.Until = jobs[3].CreatedAt
+		p.Limit = 1
 		require.Equal(t, []uuid.UUID{jobs[2].ID, jobs[1].ID}, b.idsOf(p), "%+v", p)
 		p.Since, p.Until = p.Since.Add(1), p.Until.Add(1)
 		require.Equal(t, []uuid.UUID{jobs[3].ID, jobs[2].ID}, b.idsOf(p), "%+v", p)
@@ -124,7 +126,8 @@ func TestCancelManyCancelsOnlyTheCountedJobs(t *testing.T) {
 			done, err := client.CancelMany(t.Context(), p)
 			require.NoError(t, err)
 			total += done.Count
-			if p.Filter.Cursor = done.Next; done.Next == "" {
+			p.Filter.Cursor = done.Next
+			if done.Next == "" {
 				return total, done.Until
 			}
 		}
@@ -202,7 +205,9 @@ func TestSendNowDeliversAScheduledJob(t *testing.T) {
 func TestTenantsSeeNoWorkersOrOperators(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	ctx, tenant, batch := t.Context(), b.client.ForTenant(""), emails("k", 4)
+	ctx := t.Context()
+	tenant := b.client.ForTenant("")
+	batch := emails("k", 4)
 	ids := b.scheduleAll(slices.Clone(batch))
 	b.hold(ids[0])
 	b.exec(`update @notification_queue set locked_by = 'canary', attempt_count = 2 where id = $1`, ids[0])

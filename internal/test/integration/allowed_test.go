@@ -134,7 +134,8 @@ func TestAllowedRecipientsThatLimitNothingAreInvalid(t *testing.T) {
 	b := newBundle(t)
 	for _, lists := range []map[notifyq.Channel][]string{nil, {"email": {"a"}}, {"": {"a"}}, {"EMAIL": nil}, {"EMAIL": {"!+1"}}} {
 		cfg := b.config(accepting())
-		if cfg.AllowedRecipientsByChannel = lists; lists == nil {
+		cfg.AllowedRecipientsByChannel = lists
+		if lists == nil {
 			cfg.AllowedRecipients = []string{}
 		}
 		_, err := notifyq.NewWorker(b.Pool, cfg)

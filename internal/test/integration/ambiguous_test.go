@@ -94,7 +94,9 @@ func TestPermanentFailureIsUnambiguousUnderEitherPolicy(t *testing.T) {
 func TestRecoveryParksOnlyCallsThatHadBegun(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
-	begun, waiting, retried := b.schedule(parked), b.schedule(parked), b.schedule()
+	begun := b.schedule(parked)
+	waiting := b.schedule(parked)
+	retried := b.schedule()
 	claims := b.crash(3)
 	require.Len(t, claims, 3)
 	for _, c := range claims {

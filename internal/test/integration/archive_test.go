@@ -73,7 +73,9 @@ func TestRetentionArchivesRemovedRowsAsJSONLines(t *testing.T) {
 	require.EqualValues(t, 1, one[int64](b, `select count(*) from @notifications`))
 	jobs := file.read(t)
 	require.Len(t, jobs, 3)
-	sent, dead, erased := jobs[0], jobs[1], jobs[2]
+	sent := jobs[0]
+	dead := jobs[1]
+	erased := jobs[2]
 	for i, job := range jobs {
 		require.Equal(t, ids[i].String(), job["id"], "the oldest first")
 	}

@@ -51,7 +51,9 @@ func TestCategoryLimitIsExactAcrossWorkers(t *testing.T) {
 	b.setNews(newsPerHour(3, true))
 	ns := emails("n", 400)
 	for i := range ns {
-		ns[i].Category, ns[i].Tenant, ns[i].Recipient = "news", fmt.Sprint(i%2), fmt.Sprintf("%d@example.test", i%5)
+		ns[i].Category = "news"
+		ns[i].Tenant = fmt.Sprint(i % 2)
+		ns[i].Recipient = fmt.Sprintf("%d@example.test", i%5)
 	}
 	for range 3 {
 		cfg := b.config(c)
@@ -101,7 +103,8 @@ func TestCategoryLimitsCombineAcrossChannels(t *testing.T) {
 	b.awaitCount(notifyq.StatusSent, 2*recipients)
 	all, mail := map[string]int{}, map[string]int{}
 	for _, d := range c.all() {
-		if all[d.Recipient]++; d.Channel == "EMAIL" {
+		all[d.Recipient]++
+		if d.Channel == "EMAIL" {
 			mail[d.Recipient]++
 		}
 		require.LessOrEqual(t, all[d.Recipient], 2)

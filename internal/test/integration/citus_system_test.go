@@ -147,7 +147,9 @@ func (s *citusShard) start() (stop func()) {
 	s.logs, s.failures = newLogBook(), nil
 	cfg := s.config(s.provider)
 	cfg.PollInterval, cfg.RecoveryInterval = 250*time.Millisecond, time.Second
-	cfg.Retention, cfg.EventRetention, cfg.Publisher = time.Hour, time.Hour, acknowledging()
+	cfg.Retention = time.Hour
+	cfg.EventRetention = time.Hour
+	cfg.Publisher = acknowledging()
 	cfg.TenantWebhooks = new(s.cfg)
 	cfg.TenantWebhooks.Relay.PollInterval = cfg.PollInterval
 	local := s.bundle.start(cfg)
@@ -175,7 +177,9 @@ func (s *citusShard) start() (stop func()) {
 
 // exercise takes jobs of every kind to their final states, and waits until the given jobs are sent.
 func (s *citusShard) exercise(sent ...uuid.UUID) {
-	t, ctx, run := s.t, s.t.Context(), strings.ToLower(rand.Text())
+	t := s.t
+	ctx := s.t.Context()
+	run := strings.ToLower(rand.Text())
 	address := func(mailbox string) string { return mailbox + "-" + run + "@example.test" }
 	job := func(mailbox string, edit ...func(*notifyq.Notification)) uuid.UUID {
 		return s.schedule(append(edit, func(n *notifyq.Notification) { n.Tenant, n.Recipient = "acme", address(mailbox) })...)
@@ -217,7 +221,9 @@ func (s *citusShard) exercise(sent ...uuid.UUID) {
 // scheduleInTransactions schedules and replays a job through each transactional interface. Each client is new, so that it
 // has yet to detect Citus.
 func (s *citusShard) scheduleInTransactions() (ids []uuid.UUID) {
-	t, ctx, key := s.t, s.t.Context(), rand.Text()
+	t := s.t
+	ctx := s.t.Context()
+	key := rand.Text()
 	db := stdlib.OpenDBFromPool(s.Pool)
 	defer func() { require.NoError(t, db.Close()) }()
 	for range 2 {

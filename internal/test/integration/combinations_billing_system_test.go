@@ -29,7 +29,8 @@ func TestSystemOnlyAnUnknownAttemptHoldsAQuotaUnit(t *testing.T) {
 		"failed Prepare": {err: errNo, prepare: true},
 	}, func(t *testing.T, s *stage, c attempt) {
 		s.setDailyQuota("EMAIL", 1)
-		if s.answer("EMAIL", c.err); c.prepare {
+		s.answer("EMAIL", c.err)
+		if c.prepare {
 			s.cfg.Prepare = func(context.Context, *notifyq.Delivery) error { return c.err }
 		}
 		first := s.request(withAttempts(1))

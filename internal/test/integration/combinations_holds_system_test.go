@@ -75,14 +75,16 @@ func holdsUntilMidnight() map[string]pauseSwitch {
 			s.setNews(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: 12 * time.Hour}}})
 		}),
 		"snooze": func(s *stage, held bool) {
-			if s.cfg.Prepare = nil; held {
+			s.cfg.Prepare = nil
+			if held {
 				s.cfg.Prepare = func(context.Context, *notifyq.Delivery) error {
 					return notifyq.Snooze(time.Now().Add(690 * time.Minute))
 				}
 			}
 		},
 		"overlapping holds": func(s *stage, held bool) {
-			if quietHours(s, held); held {
+			quietHours(s, held)
+			if held {
 				s.expectCalls(20 * time.Minute)
 			}
 			switchGroup(s, held)

@@ -78,7 +78,9 @@ func (s *stage) requests(n int, edits ...requestEdit) (ids []uuid.UUID) {
 	ns := make([]notifyq.Notification, n)
 	for i := range ns {
 		ns[i] = email(fmt.Sprint("request-", s.keys.Add(1)))
-		ns[i].Tenant, ns[i].Category, ns[i].Recipient = "shop", "news", annMail
+		ns[i].Tenant = "shop"
+		ns[i].Category = "news"
+		ns[i].Recipient = annMail
 		ns[i].Payload = fmt.Appendf(nil, `{"subject":"Hello","text":%q}`, ns[i].IdempotencyKey)
 		for _, edit := range edits {
 			edit(&ns[i])
@@ -107,7 +109,9 @@ func orSMSAfter(d time.Duration) requestEdit {
 }
 
 func asSMS(n *notifyq.Notification) {
-	n.Channel, n.Recipient, n.Payload = "SMS", annPhone, []byte(`{"text":"Hello"}`)
+	n.Channel = "SMS"
+	n.Recipient = annPhone
+	n.Payload = []byte(`{"text":"Hello"}`)
 }
 
 func asSMSOrEmail(n *notifyq.Notification) {
@@ -182,7 +186,9 @@ func (s *stage) expectCalls(after time.Duration, channels ...string) {
 func (s *stage) startWorker() *runningWorker {
 	s.t.Helper()
 	cfg := s.cfg
-	cfg.Client, cfg.Providers, cfg.ShutdownTimeout = s.client, maps.Clone(cfg.Providers), patience
+	cfg.Client = s.client
+	cfg.Providers = maps.Clone(cfg.Providers)
+	cfg.ShutdownTimeout = patience
 	cfg.PollInterval, cfg.RecoveryInterval = 50*time.Millisecond, 200*time.Millisecond
 	now, err := notifyqtest.Now(s.t.Context(), s.Pool, s.Schema)
 	require.NoError(s.t, err)

@@ -57,7 +57,8 @@ func TestSystemFallbackOnUndeliveredEndsWithItsTime(t *testing.T) {
 	t.Parallel()
 	eachOnStage(t, map[string]bool{"with a worker": true, "without a worker": false}, func(_ *testing.T, s *stage, run bool) {
 		primary, fallback := s.acceptedPair()
-		if s.advance(61 * time.Minute); run {
+		s.advance(61 * time.Minute)
+		if run {
 			s.expectCalls(0)
 			s.expectJob(fallback, "CANCELLED fallback_unused")
 		}

@@ -93,7 +93,9 @@ func TestConcurrentCallsShareTransactionsAndGetTheirOwnResults(t *testing.T) {
 	for i := range 100 {
 		ns = append(ns, b.notification(fmt.Sprintf("k-%d", i)))
 	}
-	again, other, late := b.notification("k-0"), b.notification("k-1"), b.notification("late")
+	again := b.notification("k-0")
+	other := b.notification("k-1")
+	late := b.notification("late")
 	other.Recipient = "somebody else"
 	late.SendAt = time.Now().Add(400 * 24 * time.Hour)
 	results, errs := b.scheduleAtOnce(append(ns, again, other, late)...)

@@ -93,7 +93,8 @@ func TestContentIsSentInBatches(t *testing.T) {
 	b.start(b.config(pickyBatcher{func(_ context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
 		calls.Add(1)
 		for _, d := range batch {
-			if batched.Add(1); d.Payload[0] == '"' {
+			batched.Add(1)
+			if d.Payload[0] == '"' {
 				assertOwnContent(t, d)
 			}
 		}

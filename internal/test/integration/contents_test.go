@@ -275,7 +275,9 @@ func TestContentLoadThatBlocksAndFailsUsesNoAttempt(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	n := largeMail("a", 70_000)
-	n.MaxAttempts, n.OnAmbiguous, n.Delay = 1, notifyq.AmbiguousPark, time.Hour
+	n.MaxAttempts = 1
+	n.OnAmbiguous = notifyq.AmbiguousPark
+	n.Delay = time.Hour
 	id, c := b.scheduled(n).ID, accepting()
 	b.exec(`insert into @contents (tenant, hash, data) values ('', 'unused', 'x')`)
 	cfg := b.config(c)
@@ -336,7 +338,9 @@ func TestContentOfANewsletterIsStoredOnce(t *testing.T) {
 	}
 	b := newBundle(t)
 	const size = `select sum(pg_total_relation_size(oid))::int8 from pg_class where relnamespace = $1::text::regnamespace and relkind = 'r'`
-	before, header, body := one[int](b, size, b.Schema), randomBase64(1, 10_000), randomBase64(2, 90_000)
+	before := one[int](b, size, b.Schema)
+	header := randomBase64(1, 10_000)
+	body := randomBase64(2, 90_000)
 	var batch []notifyq.Notification
 	for i := range recipients {
 		name := fmt.Sprint("reader-", i)

@@ -13,7 +13,11 @@ import (
 )
 
 func mailOf(tenant, group, category string) func(*notifyq.Notification) {
-	return func(n *notifyq.Notification) { n.Tenant, n.Group, n.Category = tenant, group, category }
+	return func(n *notifyq.Notification) {
+		n.Tenant = tenant
+		n.Group = group
+		n.Category = category
+	}
 }
 
 func (b *bundle) sentMail(n int, edit ...func(*notifyq.Notification)) []uuid.UUID {

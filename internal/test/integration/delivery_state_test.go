@@ -27,7 +27,9 @@ func reportOf(id uuid.UUID, kind notifyq.ReportKind) notifyq.Report {
 
 func reportAbout(id uuid.UUID, kind notifyq.ReportKind, address string) notifyq.Report {
 	r := reportOf(id, kind)
-	r.Address, r.Detail, r.Code = address, "no such user: "+address, "5.1.1"
+	r.Address = address
+	r.Detail = "no such user: " + address
+	r.Code = "5.1.1"
 	return r
 }
 

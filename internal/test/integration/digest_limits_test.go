@@ -33,7 +33,9 @@ func TestRetentionKeepsItemsAndDigestUntilTheOutcomeIsPublished(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	inDigest := func(n *notifyq.Notification) {
-		n.Recipient, n.Group, n.Digest = "ann@example.com", "g", &notifyq.Digest{Window: time.Hour}
+		n.Recipient = "ann@example.com"
+		n.Group = "g"
+		n.Digest = &notifyq.Digest{Window: time.Hour}
 	}
 	first, second := b.schedule(inDigest), b.schedule(inDigest)
 	built := &store.NewDigest{Items: []uuid.UUID{first, second}, Job: store.NewJob{

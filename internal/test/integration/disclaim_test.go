@@ -140,7 +140,10 @@ func TestJobsOfALostClaimAreFoundBehindTheCursor(t *testing.T) {
 		return nil
 	})
 	cfg := b.config(c)
-	cfg.ID, cfg.PollInterval, cfg.BatchSize, cfg.Concurrency = "the unlucky one", time.Hour, 20, 2
+	cfg.ID = "the unlucky one"
+	cfg.PollInterval = time.Hour
+	cfg.BatchSize = 20
+	cfg.Concurrency = 2
 	b.behind(proxy).start(cfg)
 	b.awaitCount(notifyq.StatusSent, len(ids))
 	requireOnce(t, c, ids)

@@ -138,7 +138,9 @@ func TestErasedJobInFlightGetsNoFurtherAttempt(t *testing.T) {
 	}
 	t.Run("the call fails", func(t *testing.T) {
 		t.Parallel()
-		b, called, respond := newBundle(t), make(chan struct{}, 10), make(chan struct{})
+		b := newBundle(t)
+		called := make(chan struct{}, 10)
+		respond := make(chan struct{})
 		b.run(provider(func(notifyq.Delivery) error {
 			called <- struct{}{}
 			<-respond
@@ -168,7 +170,9 @@ func TestErasedJobInFlightGetsNoFurtherAttempt(t *testing.T) {
 // The worker releases a job that cannot start within a second, and the next claim sees the withdrawal.
 func TestErasureStopsAPrefetchedJob(t *testing.T) {
 	t.Parallel()
-	b, called, respond := newBundle(t), make(chan string, 10), make(chan struct{})
+	b := newBundle(t)
+	called := make(chan string, 10)
+	respond := make(chan struct{})
 	b.scheduled(email("first"))
 	id := b.scheduleSecret("k", nil)
 	cfg := b.config(provider(func(d notifyq.Delivery) error {

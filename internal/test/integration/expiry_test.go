@@ -72,7 +72,9 @@ func TestJobThatExpiresWhileItWaitsInMemoryIsNotDelivered(t *testing.T) {
 	b := newBundle(t)
 	c, results := held()
 	cfg := b.config(c)
-	cfg.Concurrency, cfg.BatchSize, cfg.RecordEvents = 1, 2, true
+	cfg.Concurrency = 1
+	cfg.BatchSize = 2
+	cfg.RecordEvents = true
 	b.startIdle(cfg)
 	expires := time.Now().Add(3 * time.Second) // long enough for a running worker to claim it
 	ns := emails("k", 2)

@@ -127,7 +127,10 @@ func TestJobReclaimedWhileItWaitedIsSkipped(t *testing.T) {
 	b := newBundle(t)
 	c, results := held()
 	cfg := b.config(c)
-	cfg.ID, cfg.Concurrency, cfg.BatchSize, cfg.RecoveryInterval = "first", 1, 2, time.Hour
+	cfg.ID = "first"
+	cfg.Concurrency = 1
+	cfg.BatchSize = 2
+	cfg.RecoveryInterval = time.Hour
 	// By the worker's clock, the lease is soon too short for another delivery, so the start must check with the database.
 	cfg.Lease = patience
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: patience - 100*time.Millisecond}
@@ -298,7 +301,10 @@ func TestLateWorkerCannotOverwriteTheNewOwner(t *testing.T) {
 			owner, ownerResults := ignoringContext()
 			id := b.schedule()
 			cfg := b.config(slow)
-			cfg.ID, cfg.BatchSize, cfg.Concurrency, cfg.RecordEvents = "slow", 1, 1, true
+			cfg.ID = "slow"
+			cfg.BatchSize = 1
+			cfg.Concurrency = 1
+			cfg.RecordEvents = true
 			b.start(cfg)
 			slow.next(t)
 			ocfg := b.config(owner)

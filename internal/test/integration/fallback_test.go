@@ -60,7 +60,9 @@ func TestFallbackFollowsThePrimaryOutcome(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b, called, respond := newBundle(t), make(chan struct{}, 10), make(chan struct{})
+			b := newBundle(t)
+			called := make(chan struct{}, 10)
+			respond := make(chan struct{})
 			b.start(b.fallbackConfig(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
 				called <- struct{}{}
 				select {
@@ -107,9 +109,17 @@ func TestFallbackNeedsNoPollAfterAFailure(t *testing.T) {
 
 func TestFallbackIsDueAtTheDeadlineOrExpiry(t *testing.T) {
 	t.Parallel()
-	b, ctx, at := newBundle(t), t.Context(), time.Now().Add(time.Minute).Truncate(time.Second).UTC()
+	b := newBundle(t)
+	ctx := t.Context()
+	at := time.Now().Add(time.Minute).Truncate(time.Second).UTC()
 	primary, fallback := b.scheduleWithFallback(func(n *notifyq.Notification) {
-		n.Tenant, n.Group, n.Category, n.TimeZone, n.Sensitive, n.SendAt, n.ExpiresAt = "t", "g", "c", "UTC", true, at, at.Add(day)
+		n.Tenant = "t"
+		n.Group = "g"
+		n.Category = "c"
+		n.TimeZone = "UTC"
+		n.Sensitive = true
+		n.SendAt = at
+		n.ExpiresAt = at.Add(day)
 	})
 	why, err := b.client.Explain(ctx, fallback)
 	require.NoError(t, err)
@@ -136,7 +146,9 @@ func TestFallbackIsDueAtTheDeadlineOrExpiry(t *testing.T) {
 
 func TestFallbackIsCancelledWithItsPrimary(t *testing.T) {
 	t.Parallel()
-	b, ctx, op := newBundle(t), t.Context(), notifyq.Operation{}
+	b := newBundle(t)
+	ctx := t.Context()
+	op := notifyq.Operation{}
 	ok := func(_ any, err error) { require.NoError(t, err) }
 	for name, cancel := range map[string]func(j notifyq.Job){
 		"id":    func(j notifyq.Job) { ok(b.client.Cancel(ctx, j.ID, op)) },
@@ -152,7 +164,11 @@ func TestFallbackIsCancelledWithItsPrimary(t *testing.T) {
 			ok(b.client.Cancel(ctx, j.ID, op))
 		},
 		"replace": func(j notifyq.Job) {
-			_, kept := b.scheduleWithFallback(func(n *notifyq.Notification) { n.Group, n.Replace, n.Delay = j.Group, true, day })
+			_, kept := b.scheduleWithFallback(func(n *notifyq.Notification) {
+				n.Group = j.Group
+				n.Replace = true
+				n.Delay = day
+			})
 			require.Equal(t, notifyq.StatusPending, b.job(kept).Status)
 		},
 	} {

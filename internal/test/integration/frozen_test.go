@@ -116,7 +116,10 @@ func TestRateLimitedBacklogIsDeferredWithoutWaitingForPolls(t *testing.T) {
 	c := accepting()
 	cfg := b.config(c)
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 2, Window: time.Hour}}
-	cfg.PollInterval, cfg.PollOnly, cfg.BatchSize, cfg.Concurrency = time.Hour, true, 20, 2
+	cfg.PollInterval = time.Hour
+	cfg.PollOnly = true
+	cfg.BatchSize = 20
+	cfg.Concurrency = 2
 	b.scheduleMany(200, func(n *notifyq.Notification) { n.Recipient = "hot@example.test" })
 	behind := b.schedule(func(n *notifyq.Notification) { n.Recipient = "other@example.test" })
 	b.start(cfg)

@@ -124,7 +124,8 @@ func TestGroupsAreListedInPages(t *testing.T) {
 				require.NotZero(t, g.LastJobAt)
 				found = append(found, g.Name+"/"+g.Tenant)
 			}
-			if p.Cursor = next; next == "" {
+			p.Cursor = next
+			if next == "" {
 				return found
 			}
 		}

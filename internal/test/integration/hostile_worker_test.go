@@ -15,7 +15,9 @@ func TestShortRoleTimeoutsDoNotStallWorkers(t *testing.T) {
 		"statement_timeout", "50ms", "lock_timeout", "10ms", "idle_in_transaction_session_timeout", "100ms")))
 	c := accepting()
 	cfg := short.config(c)
-	cfg.Concurrency, cfg.BatchSize, cfg.Publisher = 50, 1000, acknowledging()
+	cfg.Concurrency = 50
+	cfg.BatchSize = 1000
+	cfg.Publisher = acknowledging()
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 10_000, Window: time.Hour}}
 	// Claiming all jobs takes nearly half a second on any machine.
 	b.exec(`create function @slow() returns trigger language plpgsql as $$begin perform pg_sleep(0.002); return new; end$$`)

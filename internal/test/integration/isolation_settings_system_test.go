@@ -25,7 +25,9 @@ func TestSystemIsolationCountsOnlyUnansweredCalls(t *testing.T) {
 	for _, name := range []string{"Deduplicates", "MaxAttempts", "HTTP 500", "plain error"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, p, edits := newScenario(t), failFaulty(notifyq.Ambiguous(errNo)), []jobEdit{faultyRecipient}
+			s := newScenario(t)
+			p := failFaulty(notifyq.Ambiguous(errNo))
+			edits := []jobEdit{faultyRecipient}
 			switch name {
 			case "MaxAttempts":
 				edits = append(edits, withAttempts(999))

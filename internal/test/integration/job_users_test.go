@@ -15,7 +15,11 @@ import (
 )
 
 func ofUser(tenant, user, recipient string) func(*notifyq.Notification) {
-	return func(n *notifyq.Notification) { n.Tenant, n.User, n.Recipient = tenant, user, recipient }
+	return func(n *notifyq.Notification) {
+		n.Tenant = tenant
+		n.User = user
+		n.Recipient = recipient
+	}
 }
 
 func templatePayload(data string) []byte {
@@ -45,7 +49,10 @@ func TestUsersAndTemplatesKeepTheirStoredFlags(t *testing.T) {
 		flags := map[bool]int{false: -5, true: 15}[c.packed]
 		for _, sensitive := range []bool{false, true} {
 			n := email(uuid.NewString())
-			n.User, n.Payload, n.Sensitive, n.OnAmbiguous = c.user, c.payload, sensitive, notifyq.AmbiguousPark
+			n.User = c.user
+			n.Payload = c.payload
+			n.Sensitive = sensitive
+			n.OnAmbiguous = notifyq.AmbiguousPark
 			id := b.scheduled(n).ID
 			require.Equal(t, flags, b.queueFlags(id), name)
 
@@ -102,7 +109,10 @@ func TestUsersNeverShareADigest(t *testing.T) {
 		})
 	}
 	plain := []byte(`{}`)
-	ann, ann2, bob, nobody := item("ann", templatePayload(`1`)), item("ann", plain), item("bob", plain), item("", plain)
+	ann := item("ann", templatePayload(`1`))
+	ann2 := item("ann", plain)
+	bob := item("bob", plain)
+	nobody := item("", plain)
 
 	b.exec(`update @notification_queue set next_attempt_at = now()`)
 	cfg := b.config(accepting())

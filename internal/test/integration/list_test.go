@@ -62,7 +62,9 @@ func (b *bundle) zoo() []notifyq.Job {
 			for _, channel := range []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS} {
 				for status := range 12 { // each status twice
 					n := email(fmt.Sprint(len(batch)))
-					n.Tenant, n.Recipient, n.Channel = tenant, recipient, channel
+					n.Tenant = tenant
+					n.Recipient = recipient
+					n.Channel = channel
 					byStatus[status%6] = append(byStatus[status%6], len(batch))
 					batch = append(batch, n)
 				}
@@ -190,9 +192,15 @@ func TestListFiltersByATenantsGroup(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	in := func(tenant, group string) uuid.UUID {
-		return b.schedule(func(n *notifyq.Notification) { n.Tenant, n.Group, n.Recipient = tenant, group, "ann@example.test" })
+		return b.schedule(func(n *notifyq.Notification) {
+			n.Tenant = tenant
+			n.Group = group
+			n.Recipient = "ann@example.test"
+		})
 	}
-	older, unowned, newer := in("acme", "news"), in("", "news"), in("acme", "news")
+	older := in("acme", "news")
+	unowned := in("", "news")
+	newer := in("acme", "news")
 	in("acme", "newt")
 	in("bolt", "news")
 	for p, want := range map[notifyq.ListParams][]uuid.UUID{

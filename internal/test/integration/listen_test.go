@@ -235,7 +235,8 @@ func (b *bundle) heard(conn *pgx.Conn, last string) (kinds []string) {
 		n, err := conn.WaitForNotification(ctx)
 		require.NoError(b.t, err)
 		if kind, ours := strings.CutPrefix(n.Payload, b.Schema+" "); ours {
-			if kinds = append(kinds, kind); kind == last {
+			kinds = append(kinds, kind)
+			if kind == last {
 				return kinds
 			}
 		}
@@ -274,7 +275,8 @@ func (m *muffled) Read(p []byte) (int, error) {
 	for len(m.whole) == 0 {
 		chunk := make([]byte, 8192)
 		n, err := m.Conn.Read(chunk)
-		if m.part = append(m.part, chunk[:n]...); err != nil {
+		m.part = append(m.part, chunk[:n]...)
+		if err != nil {
 			return 0, err
 		}
 		for len(m.part) >= 5 {
@@ -425,7 +427,9 @@ func TestPollOnlyOpensNoConnectionToListenOn(t *testing.T) {
 		return one[int](b, `select count(*)::int from pg_stat_activity where application_name = $1 and query like '%listen %'`, name)
 	}
 	cfg := here.config(accepting())
-	cfg.Client, cfg.PollOnly, cfg.Publisher = nil, true, acknowledging()
+	cfg.Client = nil
+	cfg.PollOnly = true
+	cfg.Publisher = acknowledging()
 	worker, err := notifyq.NewWorker(here.Pool, cfg)
 	require.NoError(t, err)
 	b.startRun(worker.Run)

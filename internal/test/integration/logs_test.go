@@ -32,7 +32,9 @@ func TestEventsOfAJobAreLoggedWithTheirAttributes(t *testing.T) {
 		}
 	}
 	ids := b.scheduleMany(3, withAttempts(2))
-	sent, refused, dead = ids[0], ids[1], ids[2]
+	sent = ids[0]
+	refused = ids[1]
+	dead = ids[2]
 	cfg := b.config(c)
 	cfg.ID = "the-worker"
 	w := b.start(cfg)
@@ -66,7 +68,9 @@ func TestRecoveryAndLossAreLogged(t *testing.T) {
 	b := newBundle(t)
 	c, results := held()
 	cfg := b.config(c)
-	cfg.ID, cfg.Concurrency, cfg.BatchSize = "late", 1, 1
+	cfg.ID = "late"
+	cfg.Concurrency = 1
+	cfg.BatchSize = 1
 	id := b.schedule(withAttempts(1))
 	b.start(cfg)
 	c.next(t)

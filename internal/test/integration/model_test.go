@@ -202,11 +202,17 @@ func (m *model) liveOf(claims []modelClaim) (ids []uuid.UUID) {
 	return ids
 }
 
-func (j *modelJob) free() { j.Token, j.begun, j.leaseOver = uuid.Nil, false, false }
+func (j *modelJob) free() {
+	j.Token = uuid.Nil
+	j.begun = false
+	j.leaseOver = false
+}
 
 func (j *modelJob) end(status int16, reason string) {
 	j.free()
-	j.Status, j.Reason, j.due = status, reason, false
+	j.Status = status
+	j.Reason = reason
+	j.due = false
 	if status != 5 {
 		j.events++
 	}
@@ -292,7 +298,9 @@ func (m *model) recover(r *rapid.T) {
 				j.Max++
 			}
 			j.free()
-			j.Status, j.due, j.Error = 0, true, leaseGone
+			j.Status = 0
+			j.due = true
+			j.Error = leaseGone
 			requeued = append(requeued, id)
 		default:
 			j.end(4, notifyq.ReasonLeaseExpired)
@@ -336,7 +344,13 @@ func (m *model) settle(r *rapid.T) {
 			follow = func(j *modelJob) { j.end(3, notifyq.ReasonExpired); j.Attempts-- }
 		case "release with why":
 			batch.Released = append(batch.Released, store.Released{ID: c.id, Token: c.token, Error: text})
-			follow = func(j *modelJob) { j.free(); j.Status, j.due, j.Error = 0, true, text; j.Attempts-- }
+			follow = func(j *modelJob) {
+				j.free()
+				j.Status = 0
+				j.due = true
+				j.Error = text
+				j.Attempts--
+			}
 		case "release":
 			batch.Released = append(batch.Released, store.Released{ID: c.id, Token: c.token})
 			follow = func(j *modelJob) { j.free(); j.Status, j.due = 0, true; j.Attempts-- }
@@ -346,7 +360,12 @@ func (m *model) settle(r *rapid.T) {
 				delay = time.Hour
 			}
 			batch.Retried = append(batch.Retried, store.Retried{ID: c.id, Token: c.token, Delay: delay, Error: text, Class: "transient"})
-			follow = func(j *modelJob) { j.free(); j.Status, j.due, j.Error = 0, delay == 0, text }
+			follow = func(j *modelJob) {
+				j.free()
+				j.Status = 0
+				j.due = delay == 0
+				j.Error = text
+			}
 		}
 		if m.live(c) {
 			follow(m.jobs[c.id])

@@ -126,7 +126,9 @@ func TestCancelAgainstClaimHasOneWinner(t *testing.T) {
 	var running []*runningWorker
 	for range workers {
 		cfg := b.config(deliver)
-		cfg.PollInterval, cfg.BatchSize, cfg.Concurrency = 10*time.Millisecond, 4, 4
+		cfg.PollInterval = 10 * time.Millisecond
+		cfg.BatchSize = 4
+		cfg.Concurrency = 4
 		running = append(running, b.start(cfg))
 	}
 	ids := make(chan uuid.UUID, jobs)

@@ -168,7 +168,9 @@ func TestSystemBulkWorkAndClaimsDoNotDeadlock(t *testing.T) {
 	ids := hasty.scheduleMany(200, withAttempts(1))
 	for range 2 {
 		cfg := hasty.config(c)
-		cfg.BatchSize, cfg.RecordEvents, cfg.Concurrency = 50, true, 20
+		cfg.BatchSize = 50
+		cfg.RecordEvents = true
+		cfg.Concurrency = 20
 		hasty.start(cfg)
 	}
 	ctx := t.Context()

@@ -29,7 +29,8 @@ func (p *planTracer) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data p
 		plan, err := dbtest.Explain(context.WithValue(ctx, planKey{}, true), conn, data.SQL, data.Args...)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.plans = append(p.plans, plan); err != nil {
+		p.plans = append(p.plans, plan)
+		if err != nil {
 			p.errs = append(p.errs, err)
 		}
 	}

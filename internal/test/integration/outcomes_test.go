@@ -18,7 +18,10 @@ func (b *bundle) total(channel notifyq.Channel) (all notifyq.Outcomes) {
 	for _, o := range steps {
 		require.Equal(b.t, channel, o.Channel)
 		require.WithinDuration(b.t, time.Now(), o.At, 10*time.Minute)
-		all.Sent, all.Retried, all.Failed, all.DeadLettered = all.Sent+o.Sent, all.Retried+o.Retried, all.Failed+o.Failed, all.DeadLettered+o.DeadLettered
+		all.Sent += o.Sent
+		all.Retried += o.Retried
+		all.Failed += o.Failed
+		all.DeadLettered += o.DeadLettered
 		all.MostLate = max(all.MostLate, o.MostLate)
 		require.LessOrEqual(b.t, o.MeanLate, o.MostLate)
 	}

@@ -30,7 +30,9 @@ func TestPayloadsAreCheckedByTheProviderOfTheirChannel(t *testing.T) {
 	_, err = knows.Schedule(t.Context(), email("new"))
 	requireInvalid(t, err, "Payload.subject")
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
-		good, sms, push := email("good"), email("sms"), email("push")
+		good := email("good")
+		sms := email("sms")
+		push := email("push")
 		good.Payload = []byte(`{"subject":"Hello","text":"there"}`)
 		sms.Channel, push.Channel = notifyq.ChannelSMS, notifyq.ChannelPush
 		many, err := knows.ScheduleManyTx(t.Context(), tx, []notifyq.Notification{email("new"), good, sms, push, email("old")})

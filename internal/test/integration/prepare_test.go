@@ -28,7 +28,11 @@ func TestPrepareRendersClaimedAndHandedOffJobs(t *testing.T) {
 		return nil
 	}
 	b.start(cfg)
-	job := b.await(b.schedule(func(n *notifyq.Notification) { n.Group, n.Category, n.TimeZone = "a b", "news", "Asia/Tokyo" }), notifyq.StatusSent)
+	job := b.await(b.schedule(func(n *notifyq.Notification) {
+		n.Group = "a b"
+		n.Category = "news"
+		n.TimeZone = "Asia/Tokyo"
+	}), notifyq.StatusSent)
 	require.JSONEq(t, `["a b","news","Asia/Tokyo"]`, job.ProviderID)
 	require.Equal(t, []string{"a b", "news", "Asia/Tokyo"}, []string{job.Group, job.Category, job.TimeZone})
 	for range 5 {
@@ -42,7 +46,9 @@ func TestSnoozeAndSkipUseNoAttemptSlotOrRetryTime(t *testing.T) {
 	in := func(group string) func(*notifyq.Notification) {
 		return func(n *notifyq.Notification) { n.Group, n.Recipient = group, "one@example.com" }
 	}
-	snoozed, skipped, sent := b.scheduleMany(30, in("snooze")), b.scheduleMany(30, in("skip")), b.schedule(in("send"))
+	snoozed := b.scheduleMany(30, in("snooze"))
+	skipped := b.scheduleMany(30, in("skip"))
+	sent := b.schedule(in("send"))
 	b.exec(`update @notification_queue set tried_since = now() - interval '1 hour' where id = $1`, snoozed[0])
 	until := time.Now().Add(48 * time.Hour)
 	cfg := b.config(nil)

@@ -44,7 +44,9 @@ func TestRecoveredHighPriorityGoesBeforeFreshLow(t *testing.T) {
 	require.NoError(t, err)
 	c, results := held()
 	cfg := b.config(c)
-	cfg.Concurrency, cfg.BatchSize, cfg.DisableHighPrioritySlot = 5, 5, true
+	cfg.Concurrency = 5
+	cfg.BatchSize = 5
+	cfg.DisableHighPrioritySlot = true
 	b.start(cfg)
 	var first []uuid.UUID
 	for range 5 {
@@ -102,7 +104,9 @@ func (e *endless) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rece
 
 func (e *endless) config(share float64) notifyq.WorkerConfig {
 	cfg := e.b.config(e)
-	cfg.Concurrency, cfg.BatchSize, cfg.LowPriorityShare = 4, 20, share
+	cfg.Concurrency = 4
+	cfg.BatchSize = 20
+	cfg.LowPriorityShare = share
 	return cfg
 }
 
@@ -202,7 +206,9 @@ func TestUrgentJobNeedNotWaitForHalfABatch(t *testing.T) {
 		return nil
 	})
 	cfg := b.config(c)
-	cfg.Concurrency, cfg.BatchSize, cfg.PollInterval = 1, 200, 10*time.Millisecond
+	cfg.Concurrency = 1
+	cfg.BatchSize = 200
+	cfg.PollInterval = 10 * time.Millisecond
 	b.scheduleMany(300)
 	b.start(cfg)
 	c.next(t)

@@ -49,7 +49,9 @@ func (b *bundle) useEveryFeature() {
 		}
 		return b.scheduled(n)
 	}
-	bounced, complained, failed := job("bounced", nil).ID, job("complained", nil).ID, job("failed", nil).ID
+	bounced := job("bounced", nil).ID
+	complained := job("complained", nil).ID
+	failed := job("failed", nil).ID
 	large := job("large", func(n *notifyq.Notification) {
 		n.Payload = fmt.Appendf(nil, `{"text":%q}`, strings.Repeat("secret", 20_000))
 	}).ID

@@ -17,9 +17,13 @@ import (
 
 // furnish gives a tenant rows of every kind. Its personal data contains "of-" and its name.
 func (b *bundle) furnish(tenant string, jobs int) {
-	ctx, client, mark := b.t.Context(), b.client.ForTenant(tenant), "of-"+tenant
+	ctx := b.t.Context()
+	client := b.client.ForTenant(tenant)
+	mark := "of-" + tenant
 	ids := b.scheduleMany(jobs, ownedBy(tenant), func(n *notifyq.Notification) {
-		n.Recipient, n.Group, n.Category = mark+"@example.test", "news", "news"
+		n.Recipient = mark + "@example.test"
+		n.Group = "news"
+		n.Category = "news"
 	})
 	b.schedule(ownedBy(tenant), func(n *notifyq.Notification) {
 		n.Payload = []byte(`{"text":"` + strings.Repeat(mark, 20_000) + `"}`)

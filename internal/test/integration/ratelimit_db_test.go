@@ -72,7 +72,9 @@ func (r *limitRun) work(n int, cfg notifyq.WorkerConfig, limits ...notifyq.RateL
 			notifyq.ChannelSMS:   {Provider: notifyq.ProviderFunc(r.deliver)},
 		}
 	}
-	cfg.Schema, cfg.Client, cfg.Logger = r.Schema, r.client, r.logs.logger()
+	cfg.Schema = r.Schema
+	cfg.Client = r.client
+	cfg.Logger = r.logs.logger()
 	setHeuristics(&cfg, false)
 	var running []*runningWorker
 	for range n {
@@ -315,7 +317,9 @@ func TestRateLimitIsPerTenantRecipientAndChannel(t *testing.T) {
 	})
 	schedule := func(c *notifyq.Client, key, tenant, recipient string, channel notifyq.Channel) {
 		n := email(key)
-		n.Tenant, n.Recipient, n.Channel = tenant, recipient, channel
+		n.Tenant = tenant
+		n.Recipient = recipient
+		n.Channel = channel
 		_, err := c.Schedule(t.Context(), n)
 		require.NoError(t, err)
 	}

@@ -24,7 +24,9 @@ func (r *limitRun) scheduleLow(n int) {
 func (r *limitRun) scheduleCode() uuid.UUID {
 	r.t.Helper()
 	code := email("code")
-	code.Recipient, code.Priority, code.ExpiresAt = busyRecipient, notifyq.PriorityHigh, time.Now().Add(5*time.Minute)
+	code.Recipient = busyRecipient
+	code.Priority = notifyq.PriorityHigh
+	code.ExpiresAt = time.Now().Add(5 * time.Minute)
 	return r.scheduled(code).ID
 }
 

@@ -52,7 +52,8 @@ func (b *bundle) idsOf(p notifyq.ListParams) (ids []uuid.UUID) {
 		for _, job := range page.Jobs {
 			ids = append(ids, job.ID)
 		}
-		if p.Cursor = page.Next; page.Next == "" {
+		p.Cursor = page.Next
+		if page.Next == "" {
 			return ids
 		}
 	}

@@ -132,7 +132,9 @@ func TestWaitingJobsKeepTheirLease(t *testing.T) {
 	ids := b.scheduleMany(4)
 	c, results := held()
 	cfg := b.config(c)
-	cfg.Lease, cfg.Concurrency, cfg.BatchSize = renewableLease, 1, 4
+	cfg.Lease = renewableLease
+	cfg.Concurrency = 1
+	cfg.BatchSize = 4
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: renewableLease * 14 / 15}
 	b.start(cfg)
 	c.next(t)

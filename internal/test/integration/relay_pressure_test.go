@@ -44,7 +44,11 @@ func TestReceiverWithFewSlotsIsKeptBusy(t *testing.T) {
 			return notifyq.Endpoint{}
 		}
 		return notifyq.Endpoint{Name: e.Topic, Concurrency: 2}
-	}}, func(cfg *notifyq.RelayConfig) { cfg.PollInterval, cfg.PollOnly, cfg.Concurrency = time.Hour, true, 50 })
+	}}, func(cfg *notifyq.RelayConfig) {
+		cfg.PollInterval = time.Hour
+		cfg.PollOnly = true
+		cfg.Concurrency = 50
+	})
 	b.awaitPublished(ids...)
 }
 
@@ -152,7 +156,9 @@ func TestHungPublisherCostsABoundedNumberOfSends(t *testing.T) {
 		return nil
 	})
 	b.relay(p, func(cfg *notifyq.RelayConfig) {
-		cfg.Concurrency, cfg.Timeout, cfg.ShutdownTimeout = 5, 10*time.Millisecond, 10*time.Millisecond
+		cfg.Concurrency = 5
+		cfg.Timeout = 10 * time.Millisecond
+		cfg.ShutdownTimeout = 10 * time.Millisecond
 		cfg.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
 	}).asked = true
 	require.Eventually(t, func() bool { return p.count() >= 10 }, patience, poll)

@@ -45,7 +45,11 @@ func TestEveryAttemptCarriesTheSameIDAndBytes(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	body := []byte("\x00\xff\r\n\u2028<&> {\"b\":1.0,\"a\":  \"x\"}")
-	id := b.publish(1, func(e *notifyq.Event) { e.ID, e.Key, e.Body = uuid.New(), "customer-7", body })[0]
+	id := b.publish(1, func(e *notifyq.Event) {
+		e.ID = uuid.New()
+		e.Key = "customer-7"
+		e.Body = body
+	})[0]
 	p := newPost(func(_ context.Context, e notifyq.Event) error {
 		if e.Attempt < 4 {
 			return errSend
@@ -367,7 +371,9 @@ func TestWorkerWithAPublisherPublishesJobOutcomes(t *testing.T) {
 		}
 		return nil
 	}))
-	cfg.Publisher, cfg.PollOnly, cfg.Relay.PollInterval = p, true, time.Hour // woken by the worker
+	cfg.Publisher = p
+	cfg.PollOnly = true
+	cfg.Relay.PollInterval = time.Hour // woken by the worker
 	b.start(cfg)
 	sent := b.schedule()
 	refused := b.schedule(func(n *notifyq.Notification) { n.Payload = []byte(`"refuse"`) })

@@ -160,7 +160,8 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 	text, err := os.ReadFile(releasedDir + release + "/application.json")
 	require.NoError(r.t, err)
 	require.NoError(r.t, json.Unmarshal(text, &f.kept))
-	if f.jobs = maps.Clone(featureJobs); version >= 45 {
+	f.jobs = maps.Clone(featureJobs)
+	if version >= 45 {
 		maps.Copy(f.jobs, schema45Jobs())
 		if version >= 54 {
 			maps.Copy(f.jobs, schema54Jobs)

@@ -242,7 +242,8 @@ func (r *released) read() map[uuid.UUID]notifyq.Job {
 				jobs[listed.ID] = listed
 				counted++
 			}
-			if p.Cursor = page.Next; page.Next == "" {
+			p.Cursor = page.Next
+			if page.Next == "" {
 				break
 			}
 		}

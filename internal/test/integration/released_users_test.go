@@ -189,7 +189,10 @@ func (f *releasedFeatures) readInboxes() {
 	}
 	require.Len(f.t, items, len(want))
 	for i, item := range want {
-		item.ID, item.CreatedAt, item.Title, item.URL = items[i].ID, items[i].CreatedAt, "Zoë", "https://tracker.example.test/7"
+		item.ID = items[i].ID
+		item.CreatedAt = items[i].CreatedAt
+		item.Title = "Zoë"
+		item.URL = "https://tracker.example.test/7"
 		item.Key = item.Body // the fixture prints it
 		assert.Equal(f.t, item, items[i])
 	}

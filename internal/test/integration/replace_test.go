@@ -16,7 +16,9 @@ import (
 // replacement is a reminder for tomorrow that replaces the jobs of group g.
 func replacement(key string) notifyq.Notification {
 	n := email(key)
-	n.Group, n.Replace, n.Delay = "g", true, 24*time.Hour
+	n.Group = "g"
+	n.Replace = true
+	n.Delay = 24 * time.Hour
 	return n
 }
 
@@ -42,8 +44,12 @@ func TestReplayedRejectedOrFailedReplacementChangesNothing(t *testing.T) {
 	live := b.scheduled(replacement("second")).ID
 	require.True(t, b.scheduled(replacement("first")).Replayed)
 
-	reused, expired, ungrouped := replacement("first"), replacement("expired"), replacement("ungrouped")
-	reused.Replace, expired.ExpiresAt, ungrouped.Group = false, time.Now(), ""
+	reused := replacement("first")
+	expired := replacement("expired")
+	ungrouped := replacement("ungrouped")
+	reused.Replace = false
+	expired.ExpiresAt = time.Now()
+	ungrouped.Group = ""
 	results, err := b.client.ScheduleMany(t.Context(), []notifyq.Notification{reused, expired, ungrouped})
 	require.NoError(t, err)
 	require.ErrorIs(t, results[0].Err, notifyq.ErrKeyReused)
@@ -121,7 +127,8 @@ func TestJobCancelledInFlightGetsNoFurtherAttempt(t *testing.T) {
 				b.causes(id, notifyq.CauseCancelling)
 				_, err := b.client.Cancel(t.Context(), id, notifyq.Operation{})
 				require.ErrorIs(t, err, notifyq.ErrNotCancellable)
-				if results <- result; result == nil {
+				results <- result
+				if result == nil {
 					b.await(id, notifyq.StatusSent)
 				} else {
 					require.Equal(t, reason, b.await(id, notifyq.StatusCancelled).Reason)

@@ -156,7 +156,8 @@ func TestSystemLinkOfANationalJobBlocksItsInternationalForm(t *testing.T) {
 		s.cfg.UnsubscribeURL = "https://shop.example/u"
 		s.ok(s.client.Policies().Set(t.Context(), "news", notifyq.Policy{Unsubscribe: true}, operator))
 		job, list := s.request(toNational), s.client.Suppressions()
-		if s.convertNumbers(); converts {
+		s.convertNumbers()
+		if converts {
 			list = s.client.Suppressions()
 		}
 		s.startWorker()

@@ -41,7 +41,9 @@ func (s *stage) expectEntries(want ...string) {
 // annReport is about Ann's email address, and occurred some minutes ago.
 func annReport(job uuid.UUID, kind notifyq.ReportKind, list string, minutesAgo time.Duration) notifyq.Report {
 	r := reportOf(job, kind)
-	r.Address, r.List, r.At = annMail, list, time.Now().Add(-minutesAgo*time.Minute)
+	r.Address = annMail
+	r.List = list
+	r.At = time.Now().Add(-minutesAgo * time.Minute)
 	return r
 }
 

@@ -74,7 +74,9 @@ func (b *bundle) requireOutcomes(id uuid.UUID, want ...string) (last requestEven
 
 func TestEveryRequestGetsOneEvent(t *testing.T) {
 	t.Parallel()
-	b, ctx, want := newBundle(t), t.Context(), map[uuid.UUID]string{}
+	b := newBundle(t)
+	ctx := t.Context()
+	want := map[uuid.UUID]string{}
 	b.startRequestEvents()
 	inGroup := func(name string) func(*notifyq.Notification) {
 		return func(n *notifyq.Notification) { n.Group, n.Replace = name, true }
@@ -203,9 +205,16 @@ func TestRequestEventHasNoErasedKey(t *testing.T) {
 func TestRequestEventReachesThePublisherWithoutAPoll(t *testing.T) {
 	t.Parallel()
 	b, publisher := newBundle(t), acknowledging()
-	id := b.schedule(mailbox("refused"), func(n *notifyq.Notification) { n.Tenant, n.IdempotencyKey, n.Group = "acme", "order-17", "may" })
+	id := b.schedule(mailbox("refused"), func(n *notifyq.Notification) {
+		n.Tenant = "acme"
+		n.IdempotencyKey = "order-17"
+		n.Group = "may"
+	})
 	cfg := b.requestConfig()
-	cfg.Publisher, cfg.PollInterval, cfg.Relay.PollInterval, cfg.PollOnly = publisher, time.Hour, time.Hour, true
+	cfg.Publisher = publisher
+	cfg.PollInterval = time.Hour
+	cfg.Relay.PollInterval = time.Hour
+	cfg.PollOnly = true
 	b.start(cfg)
 	e := b.next(publisher)
 	if e.Topic == notifyq.TopicFailed {

@@ -122,7 +122,9 @@ func TestReserveOfABacklogHoldsWithinOneStatement(t *testing.T) {
 			n.Fallback = &notifyq.Fallback{Channel: "PUSH", Recipient: "device", Payload: n.Payload}
 			body["fallback"] = map[string]any{"channel": "PUSH", "recipient": "device", "payload": n.Payload}
 		}
-		batch, bodies, want = append(batch, n), append(bodies, body), append(want, r.want)
+		batch = append(batch, n)
+		bodies = append(bodies, body)
+		want = append(want, r.want)
 	}
 	b.limitTenant("go", notifyq.TenantLimits{Backlog: 4, BacklogReserve: 2})
 	b.limitTenant("sql", notifyq.TenantLimits{Backlog: 4, BacklogReserve: 2})

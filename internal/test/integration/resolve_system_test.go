@@ -200,7 +200,8 @@ func TestSystemUnreachableJobsAndTheirFallbacks(t *testing.T) {
 		primaries[code], _ = b.scheduleWithFallback(toUser(code), func(n *notifyq.Notification) { n.Sensitive = code == notifyq.UnreachableAddressChanged })
 	}
 	b.runDue(b.resolving(func(target *notifyq.Target) {
-		if moveMail(target); target.Channel == notifyq.ChannelEmail && target.User != notifyq.UnreachableAddressChanged {
+		moveMail(target)
+		if target.Channel == notifyq.ChannelEmail && target.User != notifyq.UnreachableAddressChanged {
 			target.Unreachable = target.User
 		}
 	}))
@@ -226,7 +227,8 @@ func TestSystemAPreferenceStopsTheFallbackOfAHeldOrFailedPrimary(t *testing.T) {
 	for code, reason := range map[string]string{notifyq.UnreachablePreference: notifyq.ReasonFallbackUnused, notifyq.UnreachableNoContact: ""} {
 		for _, failed := range []bool{false, true} {
 			primary, fallback := b.scheduleWithFallback(toUser(code))
-			if want[fallback] = reason; failed {
+			want[fallback] = reason
+			if failed {
 				b.end(notifyq.StatusFailed, "refused", primary)
 			}
 			b.reachDeadline(fallback)
@@ -396,7 +398,10 @@ func TestSystemResolveCannotSpinAJobOrUndoAnErasure(t *testing.T) {
 	cfg := b.resolving(func(target *notifyq.Target) {
 		if target.ID == spinning {
 			target.Recipient = fmt.Sprintf("%d@example.org", calls.Add(1))
-		} else if moveMail(target); b.job(erased).Status == notifyq.StatusProcessing {
+			return
+		}
+		moveMail(target)
+		if b.job(erased).Status == notifyq.StatusProcessing {
 			_, _ = b.client.CancelByKey(t.Context(), target.IdempotencyKey, operator) // as an erasure does first
 		}
 	})
@@ -422,7 +427,8 @@ func TestSystemResolveSetsTheLinkAndTheTimeZone(t *testing.T) {
 	b.reachDeadline(item)
 	login := b.schedule(toUser("UTC"), in("login", ""))
 	b.runDue(b.resolving(func(target *notifyq.Target) {
-		if target.TimeZone, target.UnsubscribeURL = target.User, link; target.Essential != (target.ID == login) {
+		target.TimeZone, target.UnsubscribeURL = target.User, link
+		if target.Essential != (target.ID == login) {
 			t.Errorf("unexpected target %+v", target)
 		}
 	}))

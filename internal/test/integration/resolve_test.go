@@ -66,7 +66,9 @@ func TestResolveMovesAJobBeforeSuppression(t *testing.T) {
 	b := newBundle(t)
 	b.addSuppression(notifyq.Suppression{Channel: notifyq.ChannelEmail, Address: oldAddress, Reason: notifyq.SuppressionBounce})
 	b.addSuppression(notifyq.Suppression{Channel: notifyq.ChannelEmail, Address: "dead@example.org", Reason: notifyq.SuppressionBounce})
-	moved, blocked, plain := b.schedule(toUser("ann")), b.schedule(toUser("bob")), b.schedule()
+	moved := b.schedule(toUser("ann"))
+	blocked := b.schedule(toUser("bob"))
+	plain := b.schedule()
 	item := b.schedule(toUser("ann"), func(n *notifyq.Notification) { n.Digest = &notifyq.Digest{Window: time.Hour} })
 	b.exec(`update @notification_queue set next_attempt_at = now(), subqueue = 'example.test#~u@=gone' where id = $1`, moved)
 	b.reachDeadline(item)
@@ -75,7 +77,8 @@ func TestResolveMovesAJobBeforeSuppression(t *testing.T) {
 		if target.ID == plain || target.ID == item || (target.ID == moved && target.IdempotencyKey != key) {
 			t.Errorf("unexpected target %+v", target)
 		}
-		if moveMail(target); target.User == "bob" {
+		moveMail(target)
+		if target.User == "bob" {
 			target.Recipient = "dead@example.org"
 		}
 	}))

@@ -70,10 +70,14 @@ func (b *bundle) runEverything() (stop func()) {
 	cancelled := b.schedule(func(n *notifyq.Notification) { n.Delay = time.Hour })
 	expired := b.schedule(expiring)
 	b.expire(expired)
-	sent, refused, dead := b.schedule(to("sent@example.test"), parked), b.schedule(to("refused@example.test")), b.schedule(to("dead@example.test"), withAttempts(2))
+	sent := b.schedule(to("sent@example.test"), parked)
+	refused := b.schedule(to("refused@example.test"))
+	dead := b.schedule(to("dead@example.test"), withAttempts(2))
 	cfg := b.config(c)
 	cfg.RateLimits = []notifyq.RateLimit{{Max: 1000, Window: time.Minute}}
-	cfg.Retention, cfg.EventRetention, cfg.RecordEvents = time.Minute, time.Minute, true
+	cfg.Retention = time.Minute
+	cfg.EventRetention = time.Minute
+	cfg.RecordEvents = true
 	worker := b.start(cfg)
 	p := acknowledging()
 	p.begin = func(_ context.Context, e notifyq.Event) error {

@@ -82,7 +82,9 @@ func TestBacklogAndHorizonHoldOnEveryPath(t *testing.T) {
 		expect := func(key string, delay time.Duration, want string) {
 			t.Helper()
 			n := tenantJob(tenant, key)
-			n.Delay, n.Group, n.Replace = delay, "g", key == "replacement"
+			n.Delay = delay
+			n.Group = "g"
+			n.Replace = key == "replacement"
 			require.Equal(t, want, schedule(n), tenant)
 		}
 		expect("far", twoYears, "must be at most 365 days")

@@ -26,7 +26,10 @@ func sensitivePair(name string) []notifyq.Notification {
 		mailWith(name+"-large", `{ "text": "`+strings.Repeat(oneTimeCode, 8000)+`" }`),
 	}
 	for i := range ns {
-		ns[i].Sensitive, ns[i].Group, ns[i].Recipient, ns[i].OnAmbiguous = true, name, name+"@example.test", notifyq.AmbiguousPark
+		ns[i].Sensitive = true
+		ns[i].Group = name
+		ns[i].Recipient = name + "@example.test"
+		ns[i].OnAmbiguous = notifyq.AmbiguousPark
 	}
 	return ns
 }
@@ -52,7 +55,9 @@ func (b *bundle) redriveUnchecked(id uuid.UUID) {
 
 func TestSensitivePayloadIsErasedWithoutAWorker(t *testing.T) {
 	t.Parallel()
-	b, ctx, op := newBundle(t), t.Context(), notifyq.Operation{Reason: "test"}
+	b := newBundle(t)
+	ctx := t.Context()
+	op := notifyq.Operation{Reason: "test"}
 	ok := func(_ any, err error) { require.NoError(t, err) }
 	for name, end := range map[string]func(ids []uuid.UUID){
 		"cancel": func(ids []uuid.UUID) {
@@ -63,7 +68,11 @@ func TestSensitivePayloadIsErasedWithoutAWorker(t *testing.T) {
 		"group": func([]uuid.UUID) { ok(b.client.Group("group").Cancel(ctx, op)) },
 		"erase": func([]uuid.UUID) { ok(b.client.EraseRecipient(ctx, "erase@example.test")) },
 		"replace": func([]uuid.UUID) {
-			b.schedule(func(n *notifyq.Notification) { n.Group, n.Replace, n.Delay = "replace", true, time.Hour })
+			b.schedule(func(n *notifyq.Notification) {
+				n.Group = "replace"
+				n.Replace = true
+				n.Delay = time.Hour
+			})
 		},
 		"expiry": func(ids []uuid.UUID) {
 			b.exec(`update @notification_queue set expires_at = now() where id = any($1)`, ids)

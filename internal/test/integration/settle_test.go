@@ -17,7 +17,8 @@ import (
 // unansweredConfig has a provider whose every call has an unknown outcome. during, if set, runs in each call.
 func (b *bundle) unansweredConfig(calls *atomic.Int64, during func(id uuid.UUID)) notifyq.WorkerConfig {
 	cfg := b.config(notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-		if calls.Add(1); during != nil {
+		calls.Add(1)
+		if during != nil {
 			during(d.Key)
 		}
 		return notifyq.Receipt{}, notifyq.Ambiguous(errNo)

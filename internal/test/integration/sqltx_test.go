@@ -143,7 +143,9 @@ func callersCases(now time.Time) []struct {
 			with("w", func(n *notifyq.Notification) { n.ExpiresAt = now.Add(-time.Hour) }), with("b", plain),
 		}, "new, IdempotencyKey, Payload, replay, SendAt, replay, ExpiresAt, new"},
 		{"texts that need quoting", []notifyq.Notification{with(`o'k", {\x00} $1 ? ?0 é😀`, func(n *notifyq.Notification) {
-			n.Recipient, n.Tenant, n.Channel = `NULL`, `a'\"{},null`, "fax.2"
+			n.Recipient = `NULL`
+			n.Tenant = `a'\"{},null`
+			n.Channel = "fax.2"
 			n.Payload = []byte("{\"😀\\u0001\":\"'\\\\ \\\" {,} $1 ? -- é \\u2028\u2028 \\ud83d\\ude00 <&>\"}")
 		}), with("NULL", func(n *notifyq.Notification) { n.Payload = []byte(`null`) })}, "new, new"},
 		{"times", []notifyq.Notification{
@@ -158,7 +160,9 @@ func callersCases(now time.Time) []struct {
 		}, "new, new, new, new"},
 		{"times again", []notifyq.Notification{with("t2", func(n *notifyq.Notification) { n.Delay = 90 * time.Minute })}, "replay"},
 		{"the rest", []notifyq.Notification{with("r", func(n *notifyq.Notification) {
-			n.Priority, n.MaxAttempts, n.OnAmbiguous = notifyq.PriorityHigh, 9, notifyq.AmbiguousPark
+			n.Priority = notifyq.PriorityHigh
+			n.MaxAttempts = 9
+			n.OnAmbiguous = notifyq.AmbiguousPark
 		})}, "new"},
 		{"nothing", nil, ""},
 	}
@@ -216,7 +220,11 @@ func throughCallersTx(t *testing.T, now time.Time, begin func(b *bundle, c *noti
 					note("%s scheduled at %v", j.IdempotencyKey, j.ScheduledAt)
 				}
 				require.Equal(t, j.CreatedAt, j.UpdatedAt)
-				j.ID, j.CreatedAt, j.UpdatedAt, j.ScheduledAt, j.NextAttemptAt = uuid.Nil, time.Time{}, time.Time{}, time.Time{}, time.Time{}
+				j.ID = uuid.Nil
+				j.CreatedAt = time.Time{}
+				j.UpdatedAt = time.Time{}
+				j.ScheduledAt = time.Time{}
+				j.NextAttemptAt = time.Time{}
 				note("%+v after %v", j, delay)
 			}
 		}

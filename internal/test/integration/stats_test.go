@@ -46,7 +46,9 @@ func TestQueueLagIsTheWaitOfTheOldestDueJob(t *testing.T) {
 	}
 	add := func(key string, tenant string, channel notifyq.Channel, priority notifyq.Priority, dueSince string) {
 		n := email(key)
-		n.Tenant, n.Channel, n.Priority = tenant, channel, priority
+		n.Tenant = tenant
+		n.Channel = channel
+		n.Priority = priority
 		id := b.scheduled(n).ID
 		b.exec(`update @notification_queue set next_attempt_at = now() - $2::text::interval where id = $1`, id, dueSince)
 	}

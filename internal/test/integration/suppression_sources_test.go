@@ -78,11 +78,15 @@ func TestSuppressionEventHasTheTimeThatAPNsReported(t *testing.T) {
 
 	b := newBundle(t)
 	cfg := b.config(accepting())
-	cfg.AutoSuppress, cfg.RecordEvents, cfg.Providers["PUSH"] = true, true, notifyq.ProviderConfig{Provider: push}
+	cfg.AutoSuppress = true
+	cfg.RecordEvents = true
+	cfg.Providers["PUSH"] = notifyq.ProviderConfig{Provider: push}
 	b.start(cfg)
 	for _, want := range []notifyq.Status{notifyq.StatusFailed, notifyq.StatusCancelled} {
 		b.await(b.schedule(func(n *notifyq.Notification) {
-			n.Channel, n.Recipient, n.Payload = "PUSH", strings.Repeat("0a", 32), []byte(`{"body":"Hi"}`)
+			n.Channel = "PUSH"
+			n.Recipient = strings.Repeat("0a", 32)
+			n.Payload = []byte(`{"body":"Hi"}`)
 		}), want)
 	}
 	require.Equal(t, "2023-11-14T22:13:20.123Z",

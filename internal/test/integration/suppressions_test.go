@@ -86,7 +86,9 @@ func TestSuppressionCoversItsScope(t *testing.T) {
 	}
 	ns := emails("n", len(cases))
 	for i, c := range cases {
-		ns[i].Recipient, ns[i].Tenant, ns[i].Category = fmt.Sprintf("Ann <A%d@Bücher.test>", i), c.tenant, c.category
+		ns[i].Recipient = fmt.Sprintf("Ann <A%d@Bücher.test>", i)
+		ns[i].Tenant = c.tenant
+		ns[i].Category = c.category
 		c.entry.Channel, c.entry.Address = cmp.Or(c.entry.Channel, "EMAIL"), fmt.Sprintf("a%d@xn--bcher-kva.test", i)
 		b.addSuppression(c.entry)
 	}
@@ -210,7 +212,9 @@ func TestAutoSuppressOfADeadSubscription(t *testing.T) {
 	})}
 	push := func(browser string) uuid.UUID {
 		return b.schedule(func(n *notifyq.Notification) {
-			n.Channel, n.Recipient, n.Payload = "WEB", "user-7", []byte(`{"subscription":{"keys":{},"endpoint":"https://push.test/`+browser+`"}}`)
+			n.Channel = "WEB"
+			n.Recipient = "user-7"
+			n.Payload = []byte(`{"subscription":{"keys":{},"endpoint":"https://push.test/` + browser + `"}}`)
 		})
 	}
 	w := b.start(cfg)

@@ -105,7 +105,10 @@ func TestCapsHoldUnderConcurrentRequests(t *testing.T) {
 			if err != nil {
 				require.ErrorIs(t, err, notifyq.ErrCapReached)
 				require.ErrorContains(t, err, resource)
-			} else if stored++; resource != "redrives" {
+				continue
+			}
+			stored++
+			if resource != "redrives" {
 				require.NoError(t, add(fmt.Sprint("n", i)), "an existing item")
 			}
 		}

@@ -44,13 +44,16 @@ func TestSystemTenantWebhooksWithHangingEndpoints(t *testing.T) {
 	}
 	h.cfg.Relay = notifyq.RelayConfig{Timeout: time.Hour, ShutdownTimeout: time.Second}
 	w := h.worker(func(c *notifyq.WorkerConfig) {
-		c.PollInterval, c.RecoveryInterval, c.Logger = 0, 0, slog.New(slog.DiscardHandler)
+		c.PollInterval = 0
+		c.RecoveryInterval = 0
+		c.Logger = slog.New(slog.DiscardHandler)
 	})
 	next, want := 0, 0
 	schedule := func(jobs, tenants int) {
 		h.scheduleMany(jobs, func(n *notifyq.Notification) {
 			next++
-			if n.Tenant = strconv.Itoa(next % tenants); next%tenants >= hanging {
+			n.Tenant = strconv.Itoa(next % tenants)
+			if next%tenants >= hanging {
 				want++
 			}
 		})

@@ -150,7 +150,11 @@ func TestTenantWebhookReceivesOnlyItsTenantsMatchingEvents(t *testing.T) {
 	h.hold(crashed)
 	h.exec(`update @notification_queue set started_at = now() where id = $1`, crashed)
 	h.expireLeases(crashed)
-	maintainer := h.worker(func(c *notifyq.WorkerConfig) { c.Providers, c.MaintenanceOnly, c.TenantWebhooks = nil, true, nil })
+	maintainer := h.worker(func(c *notifyq.WorkerConfig) {
+		c.Providers = nil
+		c.MaintenanceOnly = true
+		c.TenantWebhooks = nil
+	})
 	h.awaitLog(notifyq.WebhookPending, 2)
 	require.NoError(t, maintainer.stop())
 

@@ -196,7 +196,11 @@ func TestSystemEstimateCountsAllJobsThatShareTheRate(t *testing.T) {
 	const rate = 0.01
 	s.limitTenant("shop", notifyq.TenantLimits{RatePerSecond: rate})
 	sms := func(p notifyq.Priority) requestEdit {
-		return func(n *notifyq.Notification) { n.Channel, n.Recipient, n.Priority = "SMS", "+14155550123", p }
+		return func(n *notifyq.Notification) {
+			n.Channel = "SMS"
+			n.Recipient = "+14155550123"
+			n.Priority = p
+		}
 	}
 	s.requests(100)
 	last := s.job(s.request())

@@ -87,7 +87,9 @@ func TestSystemLowPriorityShareDoesNotGrowWithTheChannels(t *testing.T) {
 	const channels, each, looked = 5, 100, 200
 	c := accepting()
 	cfg := b.config(c)
-	cfg.Concurrency, cfg.BatchSize, cfg.LowPriorityShare = 5, 20, 0.1
+	cfg.Concurrency = 5
+	cfg.BatchSize = 20
+	cfg.LowPriorityShare = 0.1
 	for i := range channels {
 		channel := notifyq.Channel(fmt.Sprintf("C%d", i))
 		cfg.Providers[channel] = cfg.Providers["EMAIL"]

@@ -43,7 +43,9 @@ func TestProviderGetsScheduledContentUnderOneKey(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	id := b.schedule(func(n *notifyq.Notification) {
-		n.Recipient, n.Tenant, n.Payload = "someone@example.test", "acme", []byte(`{"x": 1.10, "n": 12345678901234567890}`)
+		n.Recipient = "someone@example.test"
+		n.Tenant = "acme"
+		n.Payload = []byte(`{"x": 1.10, "n": 12345678901234567890}`)
 		n.MaxAttempts = 2
 	})
 	c := failing(errNo)
@@ -240,7 +242,8 @@ func (c *connectionCounter) count() (open, peak int) {
 		select {
 		case <-conn.CleanupDone():
 		default:
-			if open++; !slices.Contains(c.givenUp, conn) {
+			open++
+			if !slices.Contains(c.givenUp, conn) {
 				inUse++
 			}
 		}
@@ -259,7 +262,9 @@ func (b *bundle) spendConnections(promised int, edit func(cfg *notifyq.WorkerCon
 	}))
 	c, results := held()
 	cfg := counted.config(c)
-	cfg.Client, cfg.Concurrency, cfg.BatchSize = nil, 2, 20
+	cfg.Client = nil
+	cfg.Concurrency = 2
+	cfg.BatchSize = 20
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: patience}
 	edit(&cfg)
 	ids := b.scheduleMany(8, parked)
@@ -496,7 +501,9 @@ func TestWorkersOfOneNameDoNotShareClaims(t *testing.T) {
 	id := b.schedule()
 	for _, c := range []*courier{first, second} {
 		cfg := b.config(c)
-		cfg.ID, cfg.Concurrency, cfg.BatchSize = "W1", 1, 1
+		cfg.ID = "W1"
+		cfg.Concurrency = 1
+		cfg.BatchSize = 1
 		b.start(cfg)
 		if c == second {
 			b.expireLeases(id)
@@ -518,7 +525,9 @@ func TestEveryStatementOfAWorkerHasADeadline(t *testing.T) {
 	tracer := &deadlineTracer{t: t}
 	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.Tracer = tracer })
 	cfg := b.config(accepting())
-	cfg.Publisher, cfg.Retention, cfg.RateLimits = acknowledging(), time.Hour, []notifyq.RateLimit{{Max: 5, Window: time.Hour}}
+	cfg.Publisher = acknowledging()
+	cfg.Retention = time.Hour
+	cfg.RateLimits = []notifyq.RateLimit{{Max: 5, Window: time.Hour}}
 	worker, err := notifyq.NewWorker(pool, cfg)
 	require.NoError(t, err)
 	running := b.startRun(worker.Run)
