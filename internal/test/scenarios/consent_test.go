@@ -49,7 +49,9 @@ func (s settings) userMayHaveOptedOut(j *job) bool {
 // of the users for whom erased is true. The other users who have had such an address are spared.
 func (r *runner) leaveOptOuts(ctx context.Context, now settings, contacts []step, erased func(user) bool) {
 	for _, had := range contacts {
-		u, channel, to := userOf(had), had.text("channel"), had.text("to")
+		u := userOf(had)
+		channel := had.text("channel")
+		to := had.text("to")
 		spared := filter(userIDs, func(id string) bool {
 			return !erased(user{u.tenant, id}) && slices.Contains(now.had(user{u.tenant, id}, channel), to)
 		})
@@ -98,7 +100,9 @@ func (r *runner) noteCategoryOff(ctx context.Context, u user, name string, befor
 
 // mute turns a whole channel off, or on again.
 func (r *runner) mute(ctx context.Context, s step) error {
-	u, now, channel := userOf(s), r.current(), s.text("channel")
+	u := userOf(s)
+	now := r.current()
+	channel := s.text("channel")
 	if s.has("on") {
 		r.mayLift(ctx, u, channel)
 	}

@@ -85,7 +85,8 @@ func (l *ledger) features(r *request) (names []string) {
 	}
 	for _, j := range r.jobs {
 		for _, c := range j.calls {
-			if names = append(names, "answer:"+c.answer.name); c.lost {
+			names = append(names, "answer:"+c.answer.name)
+			if c.lost {
 				names = append(names, "crash")
 			} else if c.provider == "mail2" {
 				names = append(names, "failover")

@@ -327,7 +327,8 @@ func digestsCarryTheirItems(l *ledger, fail failFunc) {
 	for _, digest := range filter(l.jobs, (*job).isDigest) {
 		for _, r := range digest.requests {
 			item := *r.jobs[0]
-			if item.TimeZone = digest.TimeZone; r.has("user") {
+			item.TimeZone = digest.TimeZone
+			if r.has("user") {
 				item.to = "" // a user's opt-outs apply to the digest, which may move
 			}
 			if why := l.runs[l.runAt(digest.ScheduledAt)].forbids(&item, digest.ScheduledAt); why != "" && !l.zoneChanged(&item) {

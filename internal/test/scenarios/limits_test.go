@@ -32,7 +32,9 @@ func usageCountsSentJobs(l *ledger, fail failFunc) {
 // another report proves is not SENT, so it may be missing. An erased job's bounce may no longer count as hard.
 func deliverabilityCountsReportedJobs(l *ledger, fail failFunc) {
 	type key struct{ tenant, channel, group, category, count string }
-	got, least, most := map[key]int{}, map[key]int{}, map[key]int{}
+	got := map[key]int{}
+	least := map[key]int{}
+	most := map[key]int{}
 	for _, c := range l.deliveries {
 		for name, n := range map[string]int{
 			"sent": c.Sent, "delivered": c.Delivered, "bounced": c.HardBounced, "any bounce": c.Bounced, "complained": c.Complained, "dropped": c.Dropped,
@@ -44,7 +46,8 @@ func deliverabilityCountsReportedJobs(l *ledger, fail failFunc) {
 		add := func(name string, certain bool) {
 			k := key{j.Tenant, j.channel(), j.Group, j.Category, name}
 			got[k] += 0
-			if most[k]++; certain {
+			most[k]++
+			if certain {
 				least[k]++
 			}
 		}
@@ -56,7 +59,8 @@ func deliverabilityCountsReportedJobs(l *ledger, fail failFunc) {
 				add(string(r.kind), true)
 			case notifyq.ReportBounced, notifyq.ReportSoftBounced:
 				counted = true
-				if add("any bounce", true); r.kind == notifyq.ReportBounced {
+				add("any bounce", true)
+				if r.kind == notifyq.ReportBounced {
 					add("bounced", j.ErasedAt.IsZero())
 				}
 			case notifyq.ReportDropped:
@@ -105,7 +109,8 @@ func (s settings) exceedsCap(added step) bool {
 func exceeds(limit step, c *call, earlier []*call) bool {
 	all, ahead := map[*job]bool{}, map[*job]bool{}
 	for _, e := range earlier {
-		if all[e.job] = true; e.start.run < c.start.run || e.Priority != notifyq.PriorityHigh {
+		all[e.job] = true
+		if e.start.run < c.start.run || e.Priority != notifyq.PriorityHigh {
 			ahead[e.job] = true
 		}
 	}
@@ -188,7 +193,8 @@ func (l *ledger) shareWindow(limit step, e, c *call) bool {
 	if limit.verb == "policy" {
 		// A fallback counts in place of its primary.
 		replaced := slices.ContainsFunc(e.job.fallbacks, func(f *job) bool { return f.FallbackStarted })
-		if channel = "limit-on"; e.Category != c.Category || replaced {
+		channel = "limit-on"
+		if e.Category != c.Category || replaced {
 			return false
 		}
 	}

@@ -245,7 +245,9 @@ func (r *runner) addFurtherFallbacks(ctx context.Context, req *request) error {
 		return nil
 	}
 	rows, _ := r.db.Pool.Query(ctx, r.qualify(`select id, recipient from @notifications where fallback_for = $1 and id <> $2`), req.id, req.fallbackID)
-	further, recipient, got := *req, "", []string{req.text("fallback-to")}
+	further := *req
+	recipient := ""
+	got := []string{req.text("fallback-to")}
 	_, err := pgx.ForEachRow(rows, []any{&further.fallbackID, &recipient}, func() error {
 		args := filter(req.args, func(arg string) bool { return argName(arg) != "fallback-to" })
 		further.first, further.step = req, step{req.verb, append(args, "fallback-to="+personAt(recipient))}
@@ -263,14 +265,17 @@ func (r *runner) addFurtherFallbacks(ctx context.Context, req *request) error {
 func checkFanOut(s settings, notice step, u user, added []*request) error {
 	category := s.category(notice.text("category"))
 	for _, first := range filter([]string{category.text("channel"), category.text("also")}, func(c string) bool { return c != "" }) {
-		channel, fallback, waits := first, "", notice.has("ahead")
+		channel := first
+		fallback := ""
+		waits := notice.has("ahead")
 		if first == category.text("channel") {
 			fallback, waits = category.text("fallback"), (waits || category.has("delay") || category.has("digest")) && !category.has("opt-in")
 		}
 		var got []string
 		var pairs []*request
 		for _, req := range filter(added, func(req *request) bool { return req.text("channel") == first || req.text("channel") == fallback }) {
-			if got = append(got, req.text("channel")+":"+req.text("to")); req.has("fallback") {
+			got = append(got, req.text("channel")+":"+req.text("to"))
+			if req.has("fallback") {
 				pairs = append(pairs, req)
 			}
 		}
@@ -284,7 +289,8 @@ func checkFanOut(s settings, notice step, u user, added []*request) error {
 		if !waits && (s.forbidsChannel(u, category.text("category"), channel) || got == nil && s.mayForbidChannel(u, category.text("category"), channel)) {
 			want = nil
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			return fmt.Errorf("%s got jobs for %v, want %v", u.id, got, want)
 		}
 		others := s.contacts(u, fallback)
@@ -326,7 +332,9 @@ func (r *runner) checkExplained(ctx context.Context, notice step, u user, added 
 
 // markItem sets the state of a notice's item in one user's inbox.
 func (r *runner) markItem(ctx context.Context, s step) error {
-	u, key, state := userOf(s), s.text("key"), cmp.Or(s.text("state"), "read")
+	u := userOf(s)
+	key := s.text("key")
+	state := cmp.Or(s.text("state"), "read")
 	item := r.current().find("item %v key=%s", u, key)
 	if !item.exists() {
 		return nil
@@ -335,7 +343,8 @@ func (r *runner) markItem(ctx context.Context, s step) error {
 	if err != nil {
 		return err
 	}
-	if _, err = r.usersOf(u).Mark(ctx, u.id, users.State(state), users.Selection{IDs: []uuid.UUID{items[key].ID}}); state == "unread" && isRead(item) {
+	_, err = r.usersOf(u).Mark(ctx, u.id, users.State(state), users.Selection{IDs: []uuid.UUID{items[key].ID}})
+	if state == "unread" && isRead(item) {
 		r.note(ctx, "item %v key=%s state=seen", u, key)
 	} else if slices.Index(itemStates, state) > slices.Index(itemStates, item.text("state")) {
 		r.note(ctx, "item %v key=%s state=%s", u, key, state)
@@ -350,13 +359,16 @@ func (r *runner) checkInbox(ctx context.Context, u user) (map[string]users.Item,
 	if err := errors.Join(err, archiveErr); err != nil {
 		return nil, err
 	}
-	items, got, want := map[string]users.Item{}, map[string]int{"unread": page.Unread, "unseen": page.Unseen}, map[string]int{"unread": 0, "unseen": 0}
+	items := map[string]users.Item{}
+	got := map[string]int{"unread": page.Unread, "unseen": page.Unseen}
+	want := map[string]int{"unread": 0, "unseen": 0}
 	for _, item := range slices.Concat(page.Items, archive.Items) {
 		items[item.Title] = item
 		got[item.Title+" "+itemStates[len(filter([]bool{item.Seen, item.Read, item.Archived}, func(set bool) bool { return set }))]]++
 	}
 	for _, item := range filter(r.current().all("item"), func(item step) bool { return userOf(item) == u }) {
-		if want[item.text("key")+" "+item.text("state")]++; !isRead(item) {
+		want[item.text("key")+" "+item.text("state")]++
+		if !isRead(item) {
 			want["unread"]++
 		}
 		if !item.has("state") {

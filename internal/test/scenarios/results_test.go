@@ -59,7 +59,8 @@ func (r *runner) violations(ctx context.Context) (found []violation, err error) 
 func (r *runner) readDeliveries(ctx context.Context) (all []notifyq.DeliverabilityCounts, err error) {
 	for p := (notifyq.DeliverabilityParams{ByGroup: true, ByCategory: true}); ; {
 		page, err := r.app.Deliverability(ctx, p)
-		if all, p.Cursor = append(all, page.Items...), page.Next; page.Next == "" {
+		all, p.Cursor = append(all, page.Items...), page.Next
+		if page.Next == "" {
 			return all, err
 		}
 	}

@@ -352,7 +352,8 @@ func (f *fleet) settle(ctx context.Context, polls int) (complete bool, err error
 			blocked = len(filter(f.openCalls(), func(c *call) bool { return c.open == f.open }))
 		}
 		f.mu.Unlock()
-		if idle.count(); ctx.Err() == nil && f.held() > blocked && idle.polls < patiently { // saves the query
+		idle.count()
+		if ctx.Err() == nil && f.held() > blocked && idle.polls < patiently { // saves the query
 			continue
 		}
 		if err := f.db.Pool.QueryRow(ctx, f.qualify(sql), f.prefix(), paused("channel"), paused("tenant")).Scan(&claimed, &due); err != nil {

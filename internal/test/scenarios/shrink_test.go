@@ -31,7 +31,8 @@ func withoutArguments(s script, fails func(script) bool) script {
 				continue
 			}
 			shorter := slices.Clone(s)
-			if shorter[i].args = slices.Delete(slices.Clone(s[i].args), k, k+1); fails(shorter) {
+			shorter[i].args = slices.Delete(slices.Clone(s[i].args), k, k+1)
+			if fails(shorter) {
 				s = shorter
 			}
 		}

@@ -84,7 +84,9 @@ var op = notifyq.Operation{Actor: "scenario", Reason: "operator"}
 var priorities = map[string]notifyq.Priority{"high": notifyq.PriorityHigh, "low": notifyq.PriorityLow}
 
 func notification(s step) notifyq.Notification {
-	key, person, channel := s.text("key"), s.text("to"), s.text("channel")
+	key := s.text("key")
+	person := s.text("to")
+	channel := s.text("channel")
 	m := message{Key: key, Answers: s.text("answers"), Prepare: s.text("prepare")}
 	if s.has("browser") {
 		m.Subscription = &subscription{Endpoint: "https://push.example/" + person + "/" + s.text("browser")}
@@ -129,7 +131,8 @@ func (r *runner) send(ctx context.Context, s step) (err error) {
 	if err != nil {
 		return ignore(err, notifyq.ErrBacklogFull)
 	}
-	if req.id, req.fallbackID = scheduled.ID, scheduled.Job.FallbackID; s.has("replace") {
+	req.id, req.fallbackID = scheduled.ID, scheduled.Job.FallbackID
+	if s.has("replace") {
 		r.withdraw(r.inGroup(s))
 	}
 	r.requests = append(r.requests, req)
@@ -277,7 +280,8 @@ func (r *runner) erase(ctx context.Context, s step) error {
 			perhaps = append(perhaps, found...)
 		}
 	}
-	if r.withdraw(jobs, perhaps...); erased.InFlight == 0 {
+	r.withdraw(jobs, perhaps...)
+	if erased.InFlight == 0 {
 		r.eraseContacts(ctx, s)
 	}
 	return err
@@ -460,7 +464,8 @@ func (r *runner) setSenders(ctx context.Context, s step) (err error) {
 // and counted, and its own limits must hold.
 func (r *runner) setDefaults(ctx context.Context, s step) error {
 	_, err := r.app.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) {
-		if *l = (notifyq.TenantLimits{}); s.verb == "defaults" {
+		*l = (notifyq.TenantLimits{})
+		if s.verb == "defaults" {
 			daily, most := int64(cmp.Or(s.number("daily-email"), 1000)), int64(s.number("cap"))
 			*l = notifyq.TenantLimits{
 				Quotas:      map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: daily}, notifyq.ChannelSMS: {Monthly: 1000}},
@@ -501,7 +506,9 @@ func (r *runner) setPolicy(ctx context.Context, s step) error {
 }
 
 func (r *runner) suppress(ctx context.Context, s step) (err error) {
-	list, channel, to := r.client(s).Suppressions(), notifyq.Channel(s.text("channel")), address(s.text("to"), s.text("channel"))
+	list := r.client(s).Suppressions()
+	channel := notifyq.Channel(s.text("channel"))
+	to := address(s.text("to"), s.text("channel"))
 	if s.verb == "suppress" {
 		entry := notifyq.Suppression{Channel: channel, Address: to, Category: s.text("category"), Reason: notifyq.SuppressionReason(s.text("reason"))}
 		_, err = list.Add(ctx, entry, op)

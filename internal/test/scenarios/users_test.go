@@ -86,7 +86,9 @@ func (r *runner) putUser(ctx context.Context, s step) error {
 func (r *runner) keepOptOuts(ctx context.Context, matches func(owner user, channel, to string) bool) {
 	now := r.current()
 	for _, fact := range now.all("had") {
-		owner, channel, to := userOf(fact), fact.text("channel"), fact.text("to")
+		owner := userOf(fact)
+		channel := fact.text("channel")
+		to := fact.text("to")
 		for _, name := range append([]string{""}, categories...) {
 			listed := now.suppressedAt(owner.tenant, to, channel, name, "unsubscribe") || now.remains(owner.tenant, to, channel, name)
 			if channel != "PUSH" && listed && matches(owner, channel, to) {
@@ -161,7 +163,10 @@ func (r *runner) expireDevice(ctx context.Context, s step) error {
 // prefer sets a preference through the API.
 func (r *runner) prefer(ctx context.Context, s step) error {
 	const blocks = `@suppressions where reason in ('stop', 'complaint', 'manual')`
-	u, now, name, channel := userOf(s), r.current(), s.text("category"), s.text("channel")
+	u := userOf(s)
+	now := r.current()
+	name := s.text("category")
+	channel := s.text("channel")
 	before, err := r.count(ctx, blocks)
 	if err != nil {
 		return err
