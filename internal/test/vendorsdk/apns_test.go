@@ -44,7 +44,10 @@ func TestAPNs(t *testing.T) {
 		"": {PushType: apns2.PushTypeBackground, Priority: apns2.PriorityLow, Payload: payload.NewPayload().ContentAvailable()},
 	} {
 		message.Payload.(*payload.Payload).Custom("order", "17").Custom("notifyq", key.String())
-		message.DeviceToken, message.Topic, message.ApnsID, message.CollapseID = device, "example.shop.app", key.String(), "order-17"
+		message.DeviceToken = device
+		message.Topic = "example.shop.app"
+		message.ApnsID = key.String()
+		message.CollapseID = "order-17"
 		message.Expiration = time.Now().Add(time.Hour)
 		var id string
 		want := r.sent(accepted, func() {

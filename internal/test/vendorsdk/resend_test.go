@@ -21,7 +21,10 @@ func TestResend(t *testing.T) {
 		From: from, To: []string{"ann@example.test"}, Tags: []client.Tag{{Name: "notifyq", Value: key.String()}},
 	}
 	whole, filled := common, common
-	whole.Subject, whole.Text, whole.Html, whole.ReplyTo = "Grüße", "Hello", "<p>Hello</p>", "help@shop.example"
+	whole.Subject = "Grüße"
+	whole.Text = "Hello"
+	whole.Html = "<p>Hello</p>"
+	whole.ReplyTo = "help@shop.example"
 	whole.Headers = map[string]string{"X-Order": "7"}
 	whole.Attachments = []*client.Attachment{
 		{Filename: "a.pdf", ContentType: "application/pdf", Content: []byte("hi")},

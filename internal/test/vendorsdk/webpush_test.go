@@ -75,7 +75,9 @@ func identity(t *testing.T, r request, audience string) []string {
 // decrypt decrypts a message as a browser does (RFC 8291, 3.4; RFC 8188, 2).
 func decrypt(t *testing.T, body []byte, browser *ecdh.PrivateKey, secret []byte) string {
 	t.Helper()
-	salt, sender, sealed := body[:16], body[21:86], body[86:]
+	salt := body[:16]
+	sender := body[21:86]
+	sealed := body[86:]
 	public, err := ecdh.P256().NewPublicKey(sender)
 	require.NoError(t, err)
 	shared, err := browser.ECDH(public)
