@@ -9,7 +9,9 @@ import (
 // Split splits s at each comma or semicolon that follows an address. Earlier ones belong to a display name.
 func Split(s string) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		start, quoted, complete := 0, false, false
+		start := 0
+		quoted := false
+		complete := false
 		for i := 0; i < len(s); i++ {
 			switch c := s[i]; {
 			case c == '"':
