@@ -19,8 +19,12 @@ type DeliverabilityCounts struct {
 
 // Add adds other's counts, and updates the rates.
 func (c *DeliverabilityCounts) Add(other *DeliverabilityCounts) {
-	c.Sent, c.Delivered, c.Dropped = c.Sent+other.Sent, c.Delivered+other.Delivered, c.Dropped+other.Dropped
-	c.Bounced, c.HardBounced, c.Complained = c.Bounced+other.Bounced, c.HardBounced+other.HardBounced, c.Complained+other.Complained
+	c.Sent += other.Sent
+	c.Delivered += other.Delivered
+	c.Dropped += other.Dropped
+	c.Bounced += other.Bounced
+	c.HardBounced += other.HardBounced
+	c.Complained += other.Complained
 	sent := float64(max(c.Sent, 1))
 	c.BounceRate, c.ComplaintRate = float64(c.HardBounced)/sent, float64(c.Complained)/sent
 }
