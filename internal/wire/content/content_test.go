@@ -23,7 +23,9 @@ func TestPersonalizedBodiesShareTheirCommonParts(t *testing.T) {
 	t.Parallel()
 	var packer Packer
 	for issue := range 2 { // the second has the same header and footer
-		header, body, footer := article(0, 200), article(5000*(issue+1), 5000*(issue+1)+1600), article(200, 300)
+		header := article(0, 200)
+		body := article(5000*(issue+1), 5000*(issue+1)+1600)
+		footer := article(200, 300)
 		stored, size := Set{}, 0
 		const recipients = 200
 		for i := range recipients {

@@ -65,7 +65,9 @@ func Parse(payload []byte) (Parsed, error) {
 		text = append(append(text, payload[:at]...), '"')
 		for _, item := range items {
 			if id, ok := unquote(item); ok && isHash(string(id)) {
-				p.texts, p.References, text = append(p.texts, text), append(p.References, string(id)), nil
+				p.texts = append(p.texts, text)
+				p.References = append(p.References, string(id))
+				text = nil
 				continue
 			}
 			quoted, _ := onlyMember(item, "text")

@@ -51,9 +51,12 @@ func (p *Packer) split(tenant string, text []byte) [][]byte {
 		return [][]byte{text}
 	}
 	var pieces [][]byte
-	start, end, run := 0, 0, 0
+	start := 0
+	end := 0
+	run := 0
 	for i, c := range chunks {
-		if end += c.size; !best.chunks[c.hash] {
+		end += c.size
+		if !best.chunks[c.hash] {
 			run = end
 			continue
 		}
