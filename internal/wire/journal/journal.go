@@ -264,7 +264,8 @@ func (h *History) addEvents(record []byte, depth int) (err error) {
 		if json.NewDecoder(bytes.NewReader(record)).Decode(&value) != nil {
 			return errors.New("must have complete event bodies")
 		}
-		if parts = append(parts, value); bytes.Contains(record[len(value):], []byte("eventId")) {
+		parts = append(parts, value)
+		if bytes.Contains(record[len(value):], []byte("eventId")) {
 			parts = append(parts, record[len(value):])
 		}
 	}
