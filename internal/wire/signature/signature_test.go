@@ -104,7 +104,9 @@ func TestPartsCannotBeShifted(t *testing.T) {
 	keys, at := keysOf(t, vectorSecret), time.Unix(1000, 0)
 	m := Message{ID: "a", Timestamp: "1000", Signatures: Sign(keys, "a", at, []byte("2000.x")), Body: []byte("2000.x")}
 	require.NoError(t, Verify(keys, m, at, time.Minute))
-	m.ID, m.Timestamp, m.Body = "a.1000", "2000", []byte("x")
+	m.ID = "a.1000"
+	m.Timestamp = "2000"
+	m.Body = []byte("x")
 	require.EqualError(t, Verify(keys, m, time.Unix(2000, 0), time.Minute), "webhook-id must not contain a dot")
 }
 
