@@ -84,7 +84,10 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 		return s
 	}
 	var open []string // what closes the open tags or spans, innermost first
-	kept, keptClosers, closers, ahead := "", "", "", links(head)
+	kept := ""
+	keptClosers := ""
+	closers := ""
+	ahead := links(head)
 	for i, room := 0, n-utf8.RuneCountInString(ellipsis); room > 0; {
 		depth := len(open)
 		token := nextToken(head[i:], s[i:], m, &open)
@@ -207,7 +210,9 @@ func firstCharacter(s string) string {
 		default:
 			return s[:i]
 		}
-		previous, halfFlag, afterVirama = r, flag && !halfFlag, strings.ContainsRune(viramas, r) || afterVirama && extends(r)
+		previous = r
+		halfFlag = flag && !halfFlag
+		afterVirama = strings.ContainsRune(viramas, r) || afterVirama && extends(r)
 	}
 	return s
 }

@@ -130,7 +130,9 @@ func (e *excesses) push(shared, p object) {
 		jobID = len(`,"data":{"notifyq":""}`) + 36
 		aps   = len(`"aps":{"alert":{},"content-available":1},`)
 	)
-	encoded, counted, limit := encodedBytes(shared), []any{shared}, 0
+	encoded := encodedBytes(shared)
+	counted := []any{shared}
+	limit := 0
 	measure := func(vendor string, n, most int) {
 		if n+jobID > most {
 			counted, limit = append(counted, p[vendor]), most
@@ -291,11 +293,15 @@ func IsGSM(s string) bool { return strings.Trim(s, gsmBasic+gsmExtension) == "" 
 
 // Segments returns the number of parts in which an SMS is sent and billed.
 func Segments(text string) int {
-	single, part, gsm := 70, 67, IsGSM(text)
+	single := 70
+	part := 67
+	gsm := IsGSM(text)
 	if gsm {
 		single, part = 160, 153
 	}
-	total, parts, free := 0, 0, 0
+	total := 0
+	parts := 0
+	free := 0
 	for _, r := range text {
 		width := utf16.RuneLen(r)
 		if gsm && strings.ContainsRune(gsmExtension, r) {
