@@ -164,7 +164,8 @@ func (c *checker) value() error {
 // begin enters an array or object, and reports whether it has elements. Otherwise it also reads the end byte.
 func (c *checker) begin(end byte) bool {
 	c.pos++
-	if c.space(); c.peek() != end {
+	c.space()
+	if c.peek() != end {
 		return true
 	}
 	c.pos++
