@@ -21,7 +21,9 @@ const progressSQL = `
 // connection.
 func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	cfg, builder, done := conn.Config(), conn.PgConn().PID(), make(chan struct{})
+	cfg := conn.Config()
+	builder := conn.PgConn().PID()
+	done := make(chan struct{})
 	go guard.Run(guard.Logger(opts.Logger), "migration progress", func() {
 		defer close(done)
 		if sleep(ctx, progressEvery) != nil {
