@@ -96,7 +96,9 @@ func TestRunDueExpiresJobsAndSendsTheirFallbacks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	id := w.schedule("a", smsAfter(0), func(n *notifyq.Notification) {
-		n.Channel, n.ExpiresAt, n.Fallback.ExpiresAt = notifyq.ChannelPush, time.Now().Add(time.Hour), time.Now().Add(3*time.Hour)
+		n.Channel = notifyq.ChannelPush
+		n.ExpiresAt = time.Now().Add(time.Hour)
+		n.Fallback.ExpiresAt = time.Now().Add(3 * time.Hour)
 	})
 	require.Len(t, w.after(time.Hour), 1)
 	require.Equal(t, notifyq.ReasonExpired, w.job(id).Reason)
@@ -107,7 +109,9 @@ func TestRunDueWaitsForAFallbackThatIsCheckedAgain(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.schedule("a", smsAfter(0), func(n *notifyq.Notification) {
-		n.Channel, n.ExpiresAt, n.Fallback.ExpiresAt = notifyq.ChannelPush, time.Now().Add(time.Hour), time.Now().Add(3*time.Hour)
+		n.Channel = notifyq.ChannelPush
+		n.ExpiresAt = time.Now().Add(time.Hour)
+		n.Fallback.ExpiresAt = time.Now().Add(3 * time.Hour)
 	})
 	w.exec(`update @notification_queue set next_attempt_at = now() + interval '1 hour 1 second' where waits_for = 'fallback'`)
 	require.Len(t, w.after(time.Hour), 1)

@@ -149,7 +149,9 @@ func TestSystemBuildersAndAdmissionsShareALimit(t *testing.T) {
 	w.cfg.BatchSize, w.cfg.Logger = 20, slog.New(slog.DiscardHandler)
 	i := 0
 	keys := w.scheduleItems(12*recipients, func(n *notifyq.Notification) {
-		n.Category, n.Recipient, n.Digest.Key = "marketing", fmt.Sprintf("user%d@example.com", i/12), strconv.Itoa(i%4)
+		n.Category = "marketing"
+		n.Recipient = fmt.Sprintf("user%d@example.com", i/12)
+		n.Digest.Key = strconv.Itoa(i % 4)
 		if i++; i%3 == 0 {
 			n.Digest, n.Delay = nil, time.Hour
 		}

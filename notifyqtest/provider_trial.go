@@ -35,7 +35,10 @@ func (tr *providerTrial) notification(text string) attempt {
 	key := uuid.Must(uuid.NewV7())
 	words := "[" + Canary + " " + key.String()[24:] + "]"
 	d := tr.Notification(words + text)
-	d.Key, d.Attempt, d.FirstAttemptAt, d.Tenant = key, 1, time.Now(), "tenant-"+Canary
+	d.Key = key
+	d.Attempt = 1
+	d.FirstAttemptAt = time.Now()
+	d.Tenant = "tenant-" + Canary
 	return attempt{d, words}
 }
 

@@ -39,7 +39,10 @@ const (
 // a deadline: jobs stay due as long as their provider returns Misconfigured.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
 	cfg.Schema = cmp.Or(cfg.Schema, notifyq.DefaultSchema)
-	cfg.Concurrency, cfg.BatchSize, cfg.PollInterval, cfg.PollOnly = 1, 1, pollEvery, true
+	cfg.Concurrency = 1
+	cfg.BatchSize = 1
+	cfg.PollInterval = pollEvery
+	cfg.PollOnly = true
 	cfg.RecoveryInterval = maintainEvery
 	if cfg.Publisher != nil {
 		cfg.Relay.PollInterval, cfg.Relay.Retry = pollEvery, notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
