@@ -35,7 +35,9 @@ var (
 
 // validated checks the results of a Credentials function. It drops err, which may quote a secret.
 func validated(id, key, session string, err error) (aws.Credentials, error) {
-	id, key, session = secret.Clean(id), secret.Clean(key), secret.Clean(session)
+	id = secret.Clean(id)
+	key = secret.Clean(key)
+	session = secret.Clean(session)
 	switch {
 	case err != nil && !notifyq.IsMisconfigured(err):
 		return aws.Credentials{}, notifyq.Unavailable(errNoKey)
