@@ -121,18 +121,25 @@ func appendQuotedPrintable(b []byte, s string) []byte {
 	const hex, width = "0123456789ABCDEF", lineLength - len("=")
 	for room := width; s != ""; {
 		n := literalPrefix(s, room)
-		if b, s, room = append(b, s[:n]...), s[n:], room-n; s == "" {
+		b = append(b, s[:n]...)
+		s = s[n:]
+		room -= n
+		if s == "" {
 			break
 		}
 		switch c := s[0]; {
 		case c == '\r' && len(s) > 1 && s[1] == '\n':
 			s = s[1:]
 		case c == '\r' || c == '\n':
-			b, s, room = append(b, "\r\n"...), s[1:], width
+			b = append(b, "\r\n"...)
+			s = s[1:]
+			room = width
 		case room < len("=00"):
 			b, room = append(b, "=\r\n"...), width
 		default:
-			b, s, room = append(b, '=', hex[c>>4], hex[c&15]), s[1:], room-len("=00")
+			b = append(b, '=', hex[c>>4], hex[c&15])
+			s = s[1:]
+			room -= len("=00")
 		}
 	}
 	return b
