@@ -59,7 +59,8 @@ func (c *Client) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []n
 	byPath := map[string][]entry{}
 	for i, d := range batch {
 		m, err := c.prepare(d)
-		if results[i].Err = err; err == nil {
+		results[i].Err = err
+		if err == nil {
 			path := c.vendor.Batches.Path(m)
 			byPath[path] = append(byPath[path], entry{d, m, &results[i]})
 		}
@@ -109,7 +110,8 @@ func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
 func (c *Client) finishBatch(ctx context.Context, entries []entry, reply vendorapi.Reply) {
 	for i, item := range c.vendor.Batches.Split(reply.Body, len(entries)) {
 		e := entries[i]
-		if reply.Status, reply.Body = item.Status, item.Body; item.Status == 0 {
+		reply.Status, reply.Body = item.Status, item.Body
+		if item.Status == 0 {
 			e.result.Err = notifyq.Ambiguous(errors.New(c.api.Name + ": the batch response has no result for this email"))
 		} else {
 			e.result.Receipt, e.result.Err = c.finish(ctx, e.delivery, e.message, reply)
