@@ -63,12 +63,15 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		if err != nil {
 			t.Fatal(err)
 		}
-		d.Key, d.Attempt, d.FirstAttemptAt = uuid.New(), max(r.Attempt, 1), time.Now().Add(-r.Age)
+		d.Key = uuid.New()
+		d.Attempt = max(r.Attempt, 1)
+		d.FirstAttemptAt = time.Now().Add(-r.Age)
 		receipt, err := p.Deliver(t.Context(), d)
 		r.compare(t, api.Name, receipt, err)
 		id, code := api.Read(r.Header, []byte(r.Body))
 		row := api.Match(r.Status, id, code, d, time.Now())
-		if met[fmt.Sprint(row)] = true; row.Outcome != r.Outcome {
+		met[fmt.Sprint(row)] = true
+		if row.Outcome != r.Outcome {
 			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, row.Outcome, r.Outcome)
 		}
 		// A code that was derived from the message is stored as the vendor's own code, or as the status if there is none.
