@@ -168,7 +168,9 @@ func TestRequest(t *testing.T) {
 		})
 		require.NoError(t, err)
 		want["sent to"] = "api:s3cret/v3/mg.xn--gre-6ka8i.example/messages"
-		want["from"], want["to"], want["v:notifyq"] = "=?utf-8?q?Gr=C3=B6=C3=9Fe?= <no-reply@shop.example>", "ann@example.test", "0199c0de-0000-7000-8000-000000000000"
+		want["from"] = "=?utf-8?q?Gr=C3=B6=C3=9Fe?= <no-reply@shop.example>"
+		want["to"] = "ann@example.test"
+		want["v:notifyq"] = "0199c0de-0000-7000-8000-000000000000"
 		require.Equal(t, want, <-forms)
 	}
 }

@@ -58,7 +58,10 @@ func fill(form *multipart.Writer, m *email.Message) error {
 		"subject": m.Subject, "text": m.Text, "html": m.HTML, "h:Reply-To": emailapi.Join(m.ReplyTo...), "v:notifyq": m.Key,
 	}
 	if t := m.Template; t != nil { // the template supplies the body, but may lack a subject
-		fields["template"], fields["t:variables"], fields["text"], fields["html"] = t.ID, string(t.Variables), "", ""
+		fields["template"] = t.ID
+		fields["t:variables"] = string(t.Variables)
+		fields["text"] = ""
+		fields["html"] = ""
 	}
 	for name, value := range m.Headers {
 		fields["h:"+name] = value

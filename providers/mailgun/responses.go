@@ -58,7 +58,8 @@ var (
 // read derives a code from the error message, because Mailgun has none.
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID string }
-	if _ = json.Unmarshal(body, &found); found.ID != "" {
+	_ = json.Unmarshal(body, &found)
+	if found.ID != "" {
 		return strings.Trim(found.ID, "<>"), ""
 	}
 	switch text := vendorapi.ErrorMessage(body); {
