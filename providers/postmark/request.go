@@ -75,7 +75,9 @@ func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestB
 		body.Attachments = append(body.Attachments, file)
 	}
 	if t := m.Template; t == nil {
-		body.Subject, body.TextBody, body.HTMLBody = m.Subject, m.Text, m.HTML
+		body.Subject = m.Subject
+		body.TextBody = m.Text
+		body.HTMLBody = m.HTML
 	} else if id, err := strconv.ParseInt(t.ID, 10, 64); err == nil {
 		body.TemplateID, body.TemplateModel = id, t.Variables
 	} else {
