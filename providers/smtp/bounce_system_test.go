@@ -20,7 +20,9 @@ import (
 func TestSystemPostfixBounceSuppressesTheAddress(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef"
-	s, db, ctx := newPostfix(t, "300s"), dbtest.New(t), t.Context()
+	s := newPostfix(t, "300s")
+	db := dbtest.New(t)
+	ctx := t.Context()
 	s.cfg.From = "u@example.test"
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{Schema: db.Schema})
 	require.NoError(t, err)

@@ -25,7 +25,11 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 		{"Port", func(c *Config) { c.Port = -1 }},
 		{"Port", func(c *Config) { c.Port = 65536 }},
 		{"TLS", func(c *Config) { c.TLS = "STARTTLS" }},
-		{"TLS", func(c *Config) { c.TLS, c.Username, c.Password = TLSNone, "u", "p" }},
+		{"TLS", func(c *Config) {
+			c.TLS = TLSNone
+			c.Username = "u"
+			c.Password = "p"
+		}},
 		{"TLSConfig", func(c *Config) { c.TLS, c.TLSConfig = TLSNone, &tls.Config{} }},
 		{"TLSConfig", func(c *Config) { c.Host, c.TLSConfig = "localhost", &tls.Config{} }},
 		{"Username", func(c *Config) { c.Password = "p" }},

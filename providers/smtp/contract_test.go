@@ -35,7 +35,9 @@ func newHarness(t *testing.T) *harness {
 		s.onCommand = h.greet
 	})
 	cfg := s.config()
-	cfg.Username, cfg.Password, cfg.RetryDelay = testUser, testPassword+notifyqtest.Canary, 7*time.Second
+	cfg.Username = testUser
+	cfg.Password = testPassword + notifyqtest.Canary
+	cfg.RetryDelay = 7 * time.Second
 	h.provider = newProvider(t, cfg)
 	t.Cleanup(func() { h.Behave(notifyqtest.Accepts) })
 	return h

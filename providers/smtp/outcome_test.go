@@ -229,7 +229,9 @@ func TestOwnTimeouts(t *testing.T) {
 			t.Parallel()
 			s := (&script{hangAt: c.step}).start(t)
 			cfg := s.config()
-			cfg.ConnectTimeout, cfg.CommandTimeout, cfg.DataTimeout = 3*time.Hour, 3*time.Hour, 3*time.Hour
+			cfg.ConnectTimeout = 3 * time.Hour
+			cfg.CommandTimeout = 3 * time.Hour
+			cfg.DataTimeout = 3 * time.Hour
 			switch c.step {
 			case "connect", "EHLO", "MAIL", "RCPT", "DATA":
 				cfg.CommandTimeout = time.Hour

@@ -26,7 +26,10 @@ func TestStartTLSAndAuthentication(t *testing.T) {
 		srv.AllowInsecureAuth = false
 	})
 	cfg := s.config()
-	cfg.TLS, cfg.TLSConfig, cfg.Username, cfg.Password = TLSStartTLS, trust, testUser, testPassword
+	cfg.TLS = TLSStartTLS
+	cfg.TLSConfig = trust
+	cfg.Username = testUser
+	cfg.Password = testPassword
 	_, err := newProvider(t, cfg).Deliver(t.Context(), delivery(t))
 	require.NoError(t, err)
 	got := s.only(t)
@@ -42,7 +45,10 @@ func TestImplicitTLS(t *testing.T) {
 		srv.Addr = "implicit"
 	})
 	cfg := s.config()
-	cfg.TLS, cfg.TLSConfig, cfg.Username, cfg.Password = TLSImplicit, trust, testUser, testPassword
+	cfg.TLS = TLSImplicit
+	cfg.TLSConfig = trust
+	cfg.Username = testUser
+	cfg.Password = testPassword
 	_, err := newProvider(t, cfg).Deliver(t.Context(), delivery(t))
 	require.NoError(t, err)
 	require.True(t, s.only(t).tls)
@@ -63,14 +69,18 @@ func TestConnectionLostUnderTLS(t *testing.T) {
 		s := (&script{closeAt: c.step}).start(t)
 		front := tlsFront(t, s, certificate)
 		cfg := s.config()
-		cfg.Port, cfg.TLS, cfg.TLSConfig = front, TLSImplicit, &tls.Config{RootCAs: roots}
+		cfg.Port = front
+		cfg.TLS = TLSImplicit
+		cfg.TLSConfig = &tls.Config{RootCAs: roots}
 		_, err := newProvider(t, cfg).Deliver(t.Context(), delivery(t))
 		requireClass(t, c.class, err)
 	}
 	// The dot is inside a truncated record, so the server cannot have read it.
 	s := (&script{}).start(t)
 	cfg := s.config()
-	cfg.Port, cfg.TLS, cfg.TLSConfig = tlsFront(t, s, certificate), TLSImplicit, &tls.Config{RootCAs: roots}
+	cfg.Port = tlsFront(t, s, certificate)
+	cfg.TLS = TLSImplicit
+	cfg.TLSConfig = &tls.Config{RootCAs: roots}
 	p := newProvider(t, cfg)
 	dial := p.dial
 	p.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -121,7 +131,9 @@ func TestNoPlaintextIsSentWithoutStartTLS(t *testing.T) {
 	t.Parallel()
 	s := (&script{replies: map[string]string{"EHLO": "250-script\r\n250 AUTH PLAIN LOGIN"}}).start(t)
 	cfg := s.config()
-	cfg.TLS, cfg.Username, cfg.Password = TLSStartTLS, testUser, testPassword
+	cfg.TLS = TLSStartTLS
+	cfg.Username = testUser
+	cfg.Password = testPassword
 	_, err := newProvider(t, cfg).Deliver(t.Context(), delivery(t))
 	requireClass(t, "misconfigured", err)
 	require.ErrorContains(t, err, "STARTTLS")
@@ -170,7 +182,9 @@ func TestUntrustedCertificate(t *testing.T) {
 			}
 		})
 		cfg := s.config()
-		cfg.TLS, cfg.Username, cfg.Password = mode, testUser, testPassword
+		cfg.TLS = mode
+		cfg.Username = testUser
+		cfg.Password = testPassword
 		_, err := newProvider(t, cfg).Deliver(t.Context(), delivery(t))
 		requireClass(t, "misconfigured", err)
 		require.Empty(t, s.all())
