@@ -123,7 +123,9 @@ func TestRequest(t *testing.T) {
 		want := url.Values{"Action": {"Publish"}, "Version": {"2010-03-31"}, "PhoneNumber": {"+15550100"}, "Message": {"a&b=c+d é"}}
 		for i := 0; i < len(c.attributes); i += 2 {
 			entry := fmt.Sprintf("MessageAttributes.entry.%d", i/2+1)
-			want[entry+".Name"], want[entry+".Value.DataType"], want[entry+".Value.StringValue"] = c.attributes[i:i+1], []string{"String"}, c.attributes[i+1:i+2]
+			want[entry+".Name"] = c.attributes[i : i+1]
+			want[entry+".Value.DataType"] = []string{"String"}
+			want[entry+".Value.StringValue"] = c.attributes[i+1 : i+2]
 		}
 		require.Equal(t, want, r.PostForm)
 		require.Equal(t, "/", r.URL.Path)
