@@ -84,7 +84,9 @@ func TestUrgentMessagesShareOneTokenForAnHour(t *testing.T) {
 		})
 		for range 7 {
 			d := notification("Hi")
-			d.Recipient, d.Priority, d.ExpiresAt = "https://push.example/1", notifyq.PriorityHigh, time.Now().Add(5*time.Minute)
+			d.Recipient = "https://push.example/1"
+			d.Priority = notifyq.PriorityHigh
+			d.ExpiresAt = time.Now().Add(5 * time.Minute)
 			_, err := withTransport(t, config(), transport).Deliver(t.Context(), d)
 			require.NoError(t, err)
 			time.Sleep(10 * time.Minute)
