@@ -89,7 +89,9 @@ func (l *link) rules(o *natsgo.Options) error {
 	o.IgnoreAuthErrorAbort = true    // or two auth errors in a row, as in a credential rotation, are fatal
 	o.ReconnectOnFlusherError = true // or a failed write is detected only by a timeout
 
-	connected, reconnected, disconnected := o.ConnectedCB, o.ReconnectedCB, o.DisconnectedErrCB
+	connected := o.ConnectedCB
+	reconnected := o.ReconnectedCB
+	disconnected := o.DisconnectedErrCB
 	failed, closed := o.ReconnectErrCB, o.ClosedCB
 	o.ConnectedCB = func(c *natsgo.Conn) { l.connected(); call(connected, c) }
 	o.ReconnectedCB = func(c *natsgo.Conn) { l.connected(); call(reconnected, c) }

@@ -18,7 +18,9 @@ func TestMessageCarriesTheEvent(t *testing.T) {
 	b := startBroker(t)
 	p := connect(t, b.url(), func(c *Config) { c.SubjectPrefix, c.Stream = "test.", testStream })
 	e := event()
-	e.Topic, e.Key, e.Body = "order.placed", "kündin 7: ✓", nil
+	e.Topic = "order.placed"
+	e.Key = "kündin 7: ✓"
+	e.Body = nil
 	for i := range 256 {
 		e.Body = append(e.Body, byte(i))
 	}
