@@ -94,7 +94,9 @@ func parseEndpoint(cfg Config) (*Publisher, error) {
 	for _, secret := range cfg.Secrets {
 		p.private = append(p.private, []byte(strings.TrimSpace(secret)))
 	}
-	p.cfg, p.cfg.URL, p.cfg.Secrets = cfg, "", nil
+	p.cfg = cfg
+	p.cfg.URL = ""
+	p.cfg.Secrets = nil
 	return p, nil
 }
 
