@@ -29,7 +29,10 @@ func TestBounceNamesItsJobMessageAndAddress(t *testing.T) {
 		Channel: notifyq.ChannelSMS, Code: "30006", SuppressFor: 30 * 24 * time.Hour,
 	}
 	assert.Equal(t, []notifyq.Report{want}, received(t, "twilio", samples["twilio"]))
-	want.Provider, want.Kind, want.Code, want.At = "vonage", notifyq.ReportBounced, "3", testNow
+	want.Provider = "vonage"
+	want.Kind = notifyq.ReportBounced
+	want.Code = "3"
+	want.At = testNow
 	assert.Equal(t, []notifyq.Report{want}, received(t, "vonage", samples["vonage"]))
 }
 

@@ -80,7 +80,9 @@ func cutAnnouncement(text string) (action, rest string) {
 // listFailures splits the text at each line that starts an entry. It stops when it has exceeded maxMailRecipients.
 func listFailures(text string) (failures []listedFailure) {
 	var indent, addr string
-	start, end, afterBlank := -1, 0, true // start is -1 before the first entry
+	start := -1 // before the first entry
+	end := 0
+	afterBlank := true
 	for line := range strings.Lines(text) {
 		match := entryStart().FindStringSubmatch(line)
 		// A wrapped diagnostic can also start with an address, but it is indented further or has angle brackets.
@@ -92,7 +94,9 @@ func listFailures(text string) (failures []listedFailure) {
 			if len(failures) > maxMailRecipients {
 				return failures
 			}
-			indent, addr, start = match[1], match[2], end+len(match[0])-len(match[3])
+			indent = match[1]
+			addr = match[2]
+			start = end + len(match[0]) - len(match[3])
 		}
 		end, afterBlank = end+len(line), strings.TrimSpace(line) == ""
 	}

@@ -64,7 +64,8 @@ type entity struct {
 func cutBlock(text string) (block, rest string) {
 	end := 0
 	for line := range strings.Lines(text) {
-		if end += len(line); strings.TrimSpace(line) == "" {
+		end += len(line)
+		if strings.TrimSpace(line) == "" {
 			break
 		}
 	}

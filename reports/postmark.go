@@ -37,7 +37,9 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 	case "Delivery":
 		r.Kind = notifyq.ReportDelivered
 	case "Bounce":
-		r.Kind, r.Code, r.MayBeOptOut = postmarkBounceKind(e.Type), e.Type, e.Type == "ManuallyDeactivated"
+		r.Kind = postmarkBounceKind(e.Type)
+		r.Code = e.Type
+		r.MayBeOptOut = e.Type == "ManuallyDeactivated"
 		describe(&r, bounce.Failure{Diagnostic: e.Details})
 	case "SpamComplaint":
 		r.Kind = notifyq.ReportComplained

@@ -93,7 +93,8 @@ func (e *resendEvent) reports(id string) []notifyq.Report {
 	if message := (bounce.Failure{Diagnostic: d.Bounce.Message}); f.Diagnostic == "" && message.Code() != "" {
 		f = message
 	}
-	if describe(&r, f); r.Kind == notifyq.ReportBounced && f.Diagnostic == "" && !(bounce.Failure{Diagnostic: r.Detail}).Hard(true) {
+	describe(&r, f)
+	if r.Kind == notifyq.ReportBounced && f.Diagnostic == "" && !(bounce.Failure{Diagnostic: r.Detail}).Hard(true) {
 		r.Detail = "" // RecordReports would take the advice for the cause
 	}
 	return about(r, d.To...)
