@@ -88,7 +88,9 @@ func asConsent(index int, header string) (consentColumn, bool) {
 			roles[role] = roles[role] || listed(names, word)
 		}
 	}
-	c.unsure, c.dated, c.explain = unread > 0, roles["time"] || c.name == "cleantime", roles["reason"]
+	c.unsure = unread > 0
+	c.dated = roles["time"] || c.name == "cleantime"
+	c.explain = roles["reason"]
 	c.topic = roles["topic"]
 	switch note = fold(note); {
 	case roles["email"], listed(headerWords["email"], note):
@@ -107,7 +109,10 @@ func asConsent(index int, header string) (consentColumn, bool) {
 		if slices.ContainsFunc([]string{"edat", "date", "time", "timestamp"}, endsWith) {
 			return c, false
 		}
-		c.meaning, c.reason, c.dated, c.explain = meansStatus, "", false, false
+		c.meaning = meansStatus
+		c.reason = ""
+		c.dated = false
+		c.explain = false
 		return c, !roles["reason"]
 	}
 	c.unsure = c.meaning == meansAllowed && !roles["allowed"] && !roles["verb"] && c.channel == "" // "Newsletter" may hold a title

@@ -74,7 +74,8 @@ func (l *layout) reserved(index int) bool {
 // ignoreAudienceFields keeps only the address and our scope, because the account's owner chose the names of the other fields.
 func (l *layout) ignoreAudienceFields() {
 	for c, positions := range l.at {
-		if l.at[c] = nil; column(c) <= colPhone && positions != nil {
+		l.at[c] = nil
+		if column(c) <= colPhone && positions != nil {
 			l.at[c] = positions[:1]
 		} else if l.hasOurScope() {
 			l.at[c] = slices.DeleteFunc(positions, func(i int) bool { return !listed("tenant all_tenants category", l.header[i]) })

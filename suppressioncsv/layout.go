@@ -148,7 +148,9 @@ func detect(head []byte) layout {
 			}
 			l := asHeader(cells)
 			if l.known > best.known || l.known == best.known && len(l.header) > len(best.header) {
-				best, best.delimiter, best.headerLine = l, delimiter, rows.Line
+				best = l
+				best.delimiter = delimiter
+				best.headerLine = rows.Line
 			}
 		}
 	}

@@ -51,7 +51,9 @@ func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
 		return s, err
 	}
 	s.Reason = reason
-	s.Tenant, s.Category, s.AddressHash = r.value(colTenant), cmp.Or(r.value(colCategory), o.Category), r.value(colHash)
+	s.Tenant = r.value(colTenant)
+	s.Category = cmp.Or(r.value(colCategory), o.Category)
+	s.AddressHash = r.value(colHash)
 	if s.AllTenants, err = parseBool("AllTenants", r.value(colAllTenants)); err != nil {
 		return s, err
 	}
