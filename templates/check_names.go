@@ -94,7 +94,9 @@ func (l *library) rightName(name string, present map[string]bool) string {
 	}
 	channel = cmp.Or(channel, stem)
 	if tag == "" && isTemplate(name) && languageOf(stem) == stem { // as in welcome/de.tmpl
-		dir, channel, tag = strings.TrimSuffix(dir, "/email"), "email", stem
+		dir = strings.TrimSuffix(dir, "/email")
+		channel = "email"
+		tag = stem
 	}
 	dirs := strings.Split(dir, "/")
 	for i, d := range dirs {

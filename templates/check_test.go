@@ -40,7 +40,8 @@ func (d directory) load(cfg templates.Config) (*templates.Set, error) {
 	for name, source := range d {
 		fsys[name] = &fstest.MapFile{Data: []byte(source)}
 	}
-	if cfg.FS = fsys; cfg.Logger == nil {
+	cfg.FS = fsys
+	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return templates.New(cfg)

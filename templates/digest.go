@@ -98,7 +98,9 @@ func (j *job) renderDigest(key string, items []item) (members, error) {
 	j.language = j.locale
 	for _, it := range items {
 		if it.file != nil {
-			whole.Data, j.language, allPlain = it.view.Data, it.file.language, false
+			whole.Data = it.view.Data
+			j.language = it.file.language
+			allPlain = false
 		}
 		whole.items = append(whole.items, it.view)
 		whole.user, whole.Locale = cmp.Or(it.user, whole.user), cmp.Or(it.locale, whole.Locale)
@@ -136,7 +138,8 @@ func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) 
 	items = make([]item, len(stored))
 	for i := range stored {
 		it := &items[i]
-		if it.DigestItem = stored[i]; content.IsTemplate(it.Payload) {
+		it.DigestItem = stored[i]
+		if content.IsTemplate(it.Payload) {
 			if it.templated, err = parsePayload(it.Payload); err == nil {
 				it.file, err = j.find(it.name, j.channel, it.locale)
 			}
@@ -154,7 +157,11 @@ func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) 
 
 // combine renders each item alone, and joins the results with the file own, which may be nil.
 func (j *job) combine(own *file, key string, items []item, whole *view) (members, error) {
-	mail, hasText, hasHTML, hasBodies, allPlain := true, true, false, true, true
+	mail := true
+	hasText := true
+	hasHTML := false
+	hasBodies := true
+	allPlain := true
 	for i := range items {
 		it := &items[i]
 		if err := j.renderItem(it, lengths{}); err != nil {
@@ -162,7 +169,10 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		}
 		text, html := it.view.Text != "", it.rendered["html"] != nil
 		mail = mail && it.rendered["subject"] != nil
-		hasText, hasHTML, hasBodies, allPlain = hasText && text, hasHTML || html, hasBodies && (text || html), allPlain && it.file == nil
+		hasText = hasText && text
+		hasHTML = hasHTML || html
+		hasBodies = hasBodies && (text || html)
+		allPlain = allPlain && it.file == nil
 	}
 	directions := j.directions(items)
 	isolate(whole.items)

@@ -21,7 +21,8 @@ func tokens(page string) iter.Seq[token] {
 	return func(yield func(token) bool) {
 		for z, rest := html.NewTokenizer(strings.NewReader(page)), page; z.Next() != html.ErrorToken; {
 			raw := rest[:len(z.Raw())]
-			if rest = rest[len(raw):]; !yield(token{z.Token(), raw}) {
+			rest = rest[len(raw):]
+			if !yield(token{z.Token(), raw}) {
 				return
 			}
 		}
@@ -153,7 +154,10 @@ func flatten(page string) string {
 func (d *document) open(t token) {
 	d.leaveHead()
 	if d.outer != "" { // it contains a document, so it is a layout's, and needs no wrapper
-		d.bodyTag, d.body[d.outerAt], d.closers[0], d.outer = d.outer, "", "", ""
+		d.bodyTag = d.outer
+		d.body[d.outerAt] = ""
+		d.closers[0] = ""
+		d.outer = ""
 	}
 	d.inHead, d.afterBody = t.Type == html.DoctypeToken || t.Data != "body", false
 	switch {
@@ -178,7 +182,9 @@ func (d *document) open(t token) {
 		}
 		// A cell has all of a body's attributes, such as bgcolor, and Outlook paints its background.
 		d.body = append(d.body, wrapper+d.language+"><tr><td"+t.raw[len("<body"):])
-		d.closers, d.language, d.hasContent = append(d.closers, "</td></tr></table>"), "", true
+		d.closers = append(d.closers, "</td></tr></table>")
+		d.language = ""
+		d.hasContent = true
 	}
 }
 
@@ -188,7 +194,9 @@ func (d *document) close(name string) {
 	}
 	d.leaveHead()
 	if last := len(d.closers) - 1; last >= 0 && (name == "body" || !d.afterBody) {
-		d.body, d.closers, d.outer = append(d.body, d.closers[last]), d.closers[:last], ""
+		d.body = append(d.body, d.closers[last])
+		d.closers = d.closers[:last]
+		d.outer = ""
 	}
 	d.afterBody = name == "body"
 }
@@ -208,7 +216,8 @@ func (d *document) addToHead(t token) {
 	case t.Type == html.StartTagToken && d.openElement == "" && !slices.Contains(voidElements, t.Data):
 		d.openElement = t.Data
 	}
-	if d.entry = append(d.entry, t); d.openElement != "" || d.openRevealed > 0 {
+	d.entry = append(d.entry, t)
+	if d.openElement != "" || d.openRevealed > 0 {
 		return
 	}
 	first := d.entry[0]
@@ -233,13 +242,16 @@ func (d *document) takeEntry() string {
 	for _, t := range d.entry {
 		entry.WriteString(t.raw)
 	}
-	d.entry, d.openElement, d.openRevealed = nil, "", 0
+	d.entry = nil
+	d.openElement = ""
+	d.openRevealed = 0
 	return entry.String()
 }
 
 // leaveHead moves an unfinished entry to the body, where it will end.
 func (d *document) leaveHead() {
-	if d.inHead = false; d.entry != nil {
+	d.inHead = false
+	if d.entry != nil {
 		d.body = append(d.body, d.takeEntry())
 	}
 }

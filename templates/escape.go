@@ -204,7 +204,8 @@ func (o *output) literal(p []byte) {
 			o.addresses = nil
 			o.endMarkdown(o.stringStart)
 			o.textEnd, o.linkEnd = len(o.text), 0
-			if o.inString, o.key = false, string(o.text[o.stringStart:]); o.placed < len(o.variables) {
+			o.inString, o.key = false, string(o.text[o.stringStart:])
+			if o.placed < len(o.variables) {
 				o.place(o.decoded(o.stringStart))
 			}
 		case b == '"':

@@ -91,7 +91,9 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 		return
 	}
 	for i := len(pipe.Cmds) - 1; i >= 0; i-- {
-		command, function, source := pipe.Cmds[i], functionOf(pipe, i), sourceOf(pipe.Cmds[0])
+		command := pipe.Cmds[i]
+		function := functionOf(pipe, i)
+		source := sourceOf(pipe.Cmds[0])
 		prints, count := slices.Contains(printers, function), len(command.Args)+min(i, 1) // a piped value is the last argument
 		for k, arg := range command.Args {
 			argSource := sourceOf(arg)
@@ -194,12 +196,14 @@ func optional(_ string, value any, names ...string) any {
 		case nil:
 			return nil
 		case *view:
-			if value = v.Data; name != "Data" {
+			value = v.Data
+			if name != "Data" {
 				return true
 			}
 		case map[string]any:
 			member, found := v[name]
-			if value = member; !found {
+			value = member
+			if !found {
 				return nil
 			}
 		default: // text/template reads the field, or reports the mistake

@@ -178,7 +178,9 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 	}
 	if end := commentEnd.FindStringIndex(rest); inside && end != nil {
 		out += protectContent(rest[:end[1]]) + "<!--" + signProbe.with("") + "-->" + signClose.with("")
-		rest, inside, p.closers = rest[end[1]:], false, append(p.closers, node)
+		rest = rest[end[1]:]
+		inside = false
+		p.closers = append(p.closers, node)
 	}
 	for start := conditional.FindStringIndex(rest); start != nil && !inside; start = conditional.FindStringIndex(rest) {
 		out, rest = out+protectMarkup(rest[:start[0]]), rest[start[0]:]
@@ -191,7 +193,9 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 			out += note{text: at + ": a conditional comment was removed, because it has variables and malformed HTML"}.String()
 			break
 		}
-		out, inside, p.opened = out+signOpen.with(""), true, append(p.opened, at)
+		out += signOpen.with("")
+		inside = true
+		p.opened = append(p.opened, at)
 	}
 	if inside {
 		out += protectContent(rest)

@@ -124,7 +124,9 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		sources: sources, locale: cfg.Locale, funcs: cfg.Funcs, schemes: cfg.URLSchemes,
 		files: map[string]*file{}, layouts: map[string]trees{}, names: map[string]bool{}, locales: map[string][]string{},
 	}
-	parsed, paths, catalogues := map[string]trees{}, map[string]string{}, map[string]string{}
+	parsed := map[string]trees{}
+	paths := map[string]string{}
+	catalogues := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(sources)) {
 		if locale.IsCatalogue(name) {
 			catalogues[name] = sources[name]
@@ -275,7 +277,8 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 	if mail := base == "email" || own["subject"] != nil && m == plain && defaultMarkup[base] == ""; mail && own["html"] == nil && isHTML(outside, own, shared) {
 		asHTML := maps.Clone(own)
 		asHTML["html"] = outside
-		if f, err = l.compileParts(name, key, asHTML, shared); own["text"] != nil {
+		f, err = l.compileParts(name, key, asHTML, shared)
+		if own["text"] != nil {
 			return f, err
 		} else if err == nil {
 			f.wasText = true

@@ -116,7 +116,9 @@ func (m *templated) parseMember(name string, value []byte) error {
 		if json.Unmarshal(value, &u) != nil {
 			return invalid(name, "must be a JSON object with the strings id and name")
 		}
-		m.user, m.lenient, m.userJSON = user{u.ID, u.Name}, u.Lenient, value
+		m.user = user{u.ID, u.Name}
+		m.lenient = u.Lenient
+		m.userJSON = value
 	default:
 		return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must contain only name, locale, data, dataJSON and user"}
 	}

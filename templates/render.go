@@ -108,7 +108,8 @@ type view struct {
 func (j *job) view(m templated, scheduledAt time.Time) *view {
 	v := &view{Template: m.name, Locale: cmp.Or(m.locale, j.locale), ScheduledAt: scheduledAt.UTC(), job: j, user: m.user}
 	writable := len(j.funcs) > 0 // the application's functions may modify their arguments
-	if v.Data = m.variables(writable); !writable {
+	v.Data = m.variables(writable)
+	if !writable {
 		v.shared = m.shared
 	}
 	v.items, v.forTelegram = []*view{v}, m.kept["telegram"] != nil

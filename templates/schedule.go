@@ -116,7 +116,10 @@ func (k cacheKey) and(usedUser bool, u user, usedZone bool, zone string) cacheKe
 
 // anyUser returns a key that no job has, because a zone is set only with usedZone.
 func (k cacheKey) anyUser() cacheKey {
-	k.usedUser, k.usedZone, k.user, k.zone = false, false, user{}, "any"
+	k.usedUser = false
+	k.usedZone = false
+	k.user = user{}
+	k.zone = "any"
 	return k
 }
 
@@ -152,7 +155,8 @@ func (c *cache) put(key cacheKey, result checked) {
 	if c.bytes += weight; c.entries == nil || c.bytes > maxCacheBytes {
 		c.entries, c.bytes = map[cacheKey]checked{}, weight
 	}
-	if c.entries[key] = result; result.lengths != nil {
+	c.entries[key] = result
+	if result.lengths != nil {
 		c.entries[key.anyUser()] = result
 	}
 }

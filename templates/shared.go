@@ -50,7 +50,8 @@ func (s *sharedPayloads) parse(tenant string, payload []byte, sensitive bool) (m
 	if p := slot.Load(); p != nil {
 		if e := p.Value(); e != nil && e.tenant == tenant && e.hasUser == (user != nil) && bytes.Equal(e.common, common) {
 			m = e.parsed
-			if m.shared = e; user != nil {
+			m.shared = e
+			if user != nil {
 				err = m.parseMember("user", user)
 			}
 			return m, true, err

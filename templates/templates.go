@@ -292,7 +292,8 @@ func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error), policyZon
 	var malformed error
 	if !isSummary(d) {
 		parsed, isTemplate, err := s.shared.parse(d.Tenant, d.Payload, d.Sensitive)
-		if m, malformed = &parsed, err; !isTemplate {
+		m, malformed = &parsed, err
+		if !isTemplate {
 			return prepared{}, nil
 		}
 	}
