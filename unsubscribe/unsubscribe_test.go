@@ -65,7 +65,9 @@ func open(t *testing.T) *shop {
 func (s *shop) Deliver(_ context.Context, d notifyq.Delivery) (_ notifyq.Receipt, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sent, err, s.failure = append(s.sent, d), s.failure, nil
+	s.sent = append(s.sent, d)
+	err = s.failure
+	s.failure = nil
 	return notifyq.Receipt{}, err
 }
 
