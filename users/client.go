@@ -140,7 +140,9 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 // already scoped to another tenant, every call on the result fails with [notifyq.ErrInvalid].
 func (c *Client) ForTenant(tenant string) *Client {
 	scoped := *c
-	scoped.tenant, scoped.scoped, scoped.queue = tenant, true, c.root.ForTenant(tenant)
+	scoped.tenant = tenant
+	scoped.scoped = true
+	scoped.queue = c.root.ForTenant(tenant)
 	scoped.broken = cmp.Or(c.broken, c.core.CheckText("Tenant", tenant, notifyq.MaxTenantBytes))
 	if c.scoped && c.tenant != tenant {
 		scoped.broken = invalid("Tenant", "must match the client's tenant")
@@ -157,7 +159,9 @@ func (c *Client) ForTenant(tenant string) *Client {
 // A typical Notify takes three round trips, or four in a transaction in pgx's cache_describe mode.
 func (c *Client) In(tx pgx.Tx) *Client {
 	in := *c
-	in.tx, in.sqlTx, in.broken = tx, nil, cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
+	in.tx = tx
+	in.sqlTx = nil
+	in.broken = cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
 	return &in
 }
 
@@ -168,7 +172,9 @@ func (c *Client) In(tx pgx.Tx) *Client {
 // A typical Notify takes seven round trips with the pgx driver. lib/pq takes eleven, or seven with binary_parameters=yes.
 func (c *Client) InSQL(tx notifyq.SQLTx) *Client {
 	in := *c
-	in.tx, in.sqlTx, in.broken = nil, tx, cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
+	in.tx = nil
+	in.sqlTx = tx
+	in.broken = cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
 	return &in
 }
 

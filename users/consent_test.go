@@ -26,7 +26,8 @@ func (a *app) listed(f notifyq.SuppressionFilter) (all []notifyq.Suppression) {
 	for cursor := ""; ; {
 		page, next, err := a.queue.Suppressions().List(a.t.Context(), f, 2, cursor)
 		require.NoError(a.t, err)
-		if all, cursor = append(all, page...), next; next == "" {
+		all, cursor = append(all, page...), next
+		if next == "" {
 			return all
 		}
 	}
@@ -50,7 +51,8 @@ func (a *app) reached(address string, ids ...string) (all []string) {
 	}
 	a.run(0)
 	for _, d := range a.provider.Deliveries()[seen:] {
-		if all = append(all, d.User); d.User == "" {
+		all = append(all, d.User)
+		if d.User == "" {
 			all[len(all)-1] = "address"
 		}
 	}

@@ -114,7 +114,9 @@ func TestSystemAnUnsubscribeEndsWithItsOwnersUseOfTheToken(t *testing.T) {
 
 func TestSystemATokenHasOneOwnerAfterARace(t *testing.T) {
 	t.Parallel()
-	a, ctx, phone := newApp(t), t.Context(), users.Device{Channel: push, Token: "phone"}
+	a := newApp(t)
+	ctx := t.Context()
+	phone := users.Device{Channel: push, Token: "phone"}
 	a.put(person("ann"), person("ben"))
 	tx, done := a.begin(), make(chan error, 1)
 	require.NoError(t, a.In(tx).AddDevice(ctx, "ann", phone))

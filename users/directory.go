@@ -98,7 +98,8 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 	case p.AllTenants && c.scoped:
 		return "", "", invalid("AllTenants", "must not be set for one tenant's client")
 	}
-	if tenant = c.tenant; p.Cursor != "" {
+	tenant = c.tenant
+	if p.Cursor != "" {
 		text, err := base64.RawURLEncoding.DecodeString(p.Cursor)
 		tenant, id, _ = strings.Cut(string(text), "\n")
 		if cmp.Or(err, c.checkID("", id), c.core.CheckText("", tenant, notifyq.MaxTenantBytes)) != nil || !p.AllTenants && tenant != c.tenant {
@@ -126,7 +127,10 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 	var subscription pgtype.Text
 	targets := []any{&n, (*string)(&k.Channel), &k.Address, &k.Device, &k.Dead, &registered, &removed, &subscription}
 	return all, c.query(ctx, q, userContactsSQL, append(keys.args(), export), targets, func() error {
-		if k.RegisteredAt, k.RemovedAt, k.Subscription = registered.Time.UTC(), removed.Time.UTC(), nil; subscription.Valid {
+		k.RegisteredAt = registered.Time.UTC()
+		k.RemovedAt = removed.Time.UTC()
+		k.Subscription = nil
+		if subscription.Valid {
 			k.Subscription = json.RawMessage(subscription.String)
 		}
 		all[n-1].Contacts = append(all[n-1].Contacts, k)

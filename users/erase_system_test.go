@@ -136,7 +136,9 @@ func TestSystemNotifySkipsAUserWhoseErasureItWaitedFor(t *testing.T) {
 	a, ctx := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email}), t.Context()
 	a.put(person("zoe-42", "zoe-mail@example.com"))
 	// This stops the erasure's first transaction after it has locked the user.
-	blocker, erased, notified := a.begin(), make(chan error, 1), make(chan users.Result, 1)
+	blocker := a.begin()
+	erased := make(chan error, 1)
+	notified := make(chan users.Result, 1)
 	_, err := blocker.Exec(ctx, "select from "+a.db.Schema+".user_contacts for update")
 	require.NoError(t, err)
 	go func() {

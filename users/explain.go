@@ -145,7 +145,9 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 	p.Preferences, p.Blocks = make([]Choice, len(list)), []Block{}
 	for i := range list {
 		p.Preferences[i] = c.origin(&list[i], chosen[ref], contacts).shown()
-		p.Preferences[i].Category, p.Preferences[i].Channel, p.Preferences[i].Enabled = list[i].Category, list[i].Channel, list[i].Enabled
+		p.Preferences[i].Category = list[i].Category
+		p.Preferences[i].Channel = list[i].Channel
+		p.Preferences[i].Enabled = list[i].Enabled
 	}
 	for _, k := range contacts {
 		listed := slices.ContainsFunc(p.User.Contacts, func(own Contact) bool { return own.Channel == k.channel && own.Address == k.address })
@@ -172,7 +174,9 @@ func (c *Client) origin(p *Preference, chosen choices, contacts []suppressible) 
 	}
 	for _, k := range contacts {
 		var job store.Claimed
-		job.Tenant, job.Channel, job.Category = c.tenant, string(k.channel), p.Category
+		job.Tenant = c.tenant
+		job.Channel = string(k.channel)
+		job.Category = p.Category
 		for _, e := range k.entries {
 			if !k.past && covers(p.Channel, k.channel) && e.Reason == store.SuppressUnsubscribe && suppression.Blocks(&e, &job, false) {
 				return choice{subject: subject{e.Category, k.channel}, source: fromAddress, sourceAt: e.CreatedAt}
@@ -257,7 +261,9 @@ func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummar
 	err = c.query(ctx, q, historySQL, []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
 		h := row
 		h.Key, _, _ = strings.Cut(h.Key, unreachedMark)
-		h.At, h.RetractedAt, all = at.Time.UTC(), retracted.Time.UTC(), append(all, &h)
+		h.At = at.Time.UTC()
+		h.RetractedAt = retracted.Time.UTC()
+		all = append(all, &h)
 		return json.Unmarshal([]byte(channels), &h.channels)
 	})
 	return all, err
@@ -329,7 +335,8 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 		}, nil
 	}
 	o, err := c.explainJob(ctx, h, job.DigestID)
-	if o.Text = "It is part of a digest. " + o.Text; err != nil {
+	o.Text = "It is part of a digest. " + o.Text
+	if err != nil {
 		return o, err
 	}
 	digest, err := c.core.Store.RenderState(ctx, c.pool, job.DigestID)
@@ -339,7 +346,9 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 	if digest.Sent && digest.Rendering == nil && h.obsolete.Valid { // 0.4.0 sent it, or its address was erased
 		sent, err := c.queue.Get(ctx, job.DigestID)
 		if h.obsolete.Time.Before(sent.SentAt) && !person.Undelivered(&o) {
-			o.Status, o.Code, o.Text = "UNKNOWN", "maybe_omitted", "Its digest was sent, but may have omitted it, because it was already read or retracted."
+			o.Status = "UNKNOWN"
+			o.Code = "maybe_omitted"
+			o.Text = "Its digest was sent, but may have omitted it, because it was already read or retracted."
 		}
 		return o, err
 	}

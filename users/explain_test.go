@@ -231,7 +231,9 @@ func TestExportHasEverythingAboutOneUser(t *testing.T) {
 	require.NoError(t, a.AddDevice(t.Context(), "ann", users.Device{Channel: "PUSH.web", Subscription: subscription}))
 	a.prefer("ann", push, false)
 	code := news("code", "ann")
-	code.Sensitive, code.Data, code.SendAt = true, []byte(`{"text":"hush-hush"}`), time.Now().Add(time.Hour)
+	code.Sensitive = true
+	code.Data = []byte(`{"text":"hush-hush"}`)
+	code.SendAt = time.Now().Add(time.Hour)
 	for _, n := range []users.Notice{news("for-ann", "ann"), news("for-ben", "ben"), code} {
 		a.notify(n)
 	}

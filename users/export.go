@@ -86,7 +86,10 @@ func (e *export) add(element json.Marshaler) error {
 }
 
 func (e *export) writeUser(ctx context.Context) error {
-	c, ref, stored, shared := e.c, *person.Ref(&e.User), []Choice{}, []string{}
+	c := e.c
+	ref := *person.Ref(&e.User)
+	stored := []Choice{}
+	shared := []string{}
 	err := c.read(ctx, "export user", func(q store.Querier) error {
 		chosen, err := c.loadChoices(ctx, q, ref)
 		for _, ch := range chosen[ref] {

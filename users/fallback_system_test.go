@@ -126,7 +126,9 @@ func TestSystemDevicesThatFailAtOnceStartTheFallback(t *testing.T) {
 	for _, first := range []int{0, 1} {
 		a, ctx := withDevices(t, users.Via{Channel: push, Fallback: sms}, "one", "two"), t.Context()
 		jobs, schema := a.notify(news("a", "ann")).Jobs, a.db.Schema
-		fallback, one, two := a.job(jobs[0]).FallbackID, a.begin(), a.begin()
+		fallback := a.job(jobs[0]).FallbackID
+		one := a.begin()
+		two := a.begin()
 		end := "select " + schema + ".cancel_jobs(array[$1::uuid], 'suppressed')"
 		dead := "update " + schema + ".notification_outcomes set error_code = 'invalid' where id = $1"
 		for _, sql := range []string{end, dead} {

@@ -245,8 +245,11 @@ func (f *fanOut) load(ctx context.Context) error {
 		}
 		a := row
 		f.chosen[a.ref] = parseChoices(preferences)
-		a.contacts, a.replayed, f.known[a.ID] = parseContacts(contacts), earlier != nil, &a
-		if a.hash = f.sensitiveHash(secret); !a.replayed {
+		a.contacts = parseContacts(contacts)
+		a.replayed = earlier != nil
+		f.known[a.ID] = &a
+		a.hash = f.sensitiveHash(secret)
+		if !a.replayed {
 			f.fresh = append(f.fresh, &a)
 		} else if f.differs(&a, earlier, hash) {
 			f.reused = true
@@ -300,7 +303,10 @@ func (f *fanOut) checkTimes() error {
 
 // plan chooses a user's jobs and renders the inbox item.
 func (f *fanOut) plan(a *addressee) (err error) {
-	a.notice, a.createdAt, a.dueAt, a.channels = noticeID(f.now), f.now, f.now, map[notifyq.Channel]skip{}
+	a.notice = noticeID(f.now)
+	a.createdAt = f.now
+	a.dueAt = f.now
+	a.channels = map[notifyq.Channel]skip{}
 	if a.sendAt, a.expiresAt = f.n.timesIn(a.TimeZone); !a.sendAt.After(f.now) {
 		a.sendAt = time.Time{}
 	}
@@ -366,9 +372,14 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 			shown, scheduled = "", shown
 		}
 		channels, _ := json.Marshal(a.channels) // strings cannot fail
-		key, group, hash := fmt.Sprintf("%s%s%08x", f.n.Key, unreachedMark, crc32.ChecksumIEEE(channels)), "", ""
+		key := fmt.Sprintf("%s%s%08x", f.n.Key, unreachedMark, crc32.ChecksumIEEE(channels))
+		group := ""
+		hash := ""
 		if !a.getsNothing() {
-			key, group, hash, lost[a.ref.String()] = f.n.Key, f.n.Group, hex.EncodeToString(a.hash), a
+			key = f.n.Key
+			group = f.n.Group
+			hash = hex.EncodeToString(a.hash)
+			lost[a.ref.String()] = a
 		}
 		rows.add(key, group, a.ref.String(), a.notice.String(), a.createdAt.UTC().Format(time.RFC3339Nano), a.dueAt.UTC().Format(time.RFC3339Nano),
 			shown, scheduled, hash, string(channels), f.itemExpiry(a))
@@ -411,7 +422,9 @@ func (f *fanOut) record(ctx context.Context) error {
 
 // result lists the users in the order of Notice.To, and logs those who point to a mistake. It adds the gaps to ctx's warnings.
 func (f *fanOut) result(ctx context.Context) Result {
-	r, listed, unknown := Result{Jobs: f.jobIDs, Retracted: f.retracted}, make(map[string]bool, len(f.n.To)), 0
+	r := Result{Jobs: f.jobIDs, Retracted: f.retracted}
+	listed := make(map[string]bool, len(f.n.To))
+	unknown := 0
 	for _, id := range f.n.To {
 		switch a := f.known[id]; {
 		case listed[id]:

@@ -273,8 +273,12 @@ func TestSystemANoticesOptionsWorkWithEveryKindOfChannel(t *testing.T) {
 	}
 	large := json.RawMessage(`{"text":"t","unused":"` + strings.Repeat("x", 59<<10) + `"}`)
 	for key, edit := range map[string]func(*users.Notice){
-		"expires":   func(n *users.Notice) { n.ExpiresAt, n.Priority = time.Now().Add(time.Hour), notifyq.PriorityHigh },
-		"later":     func(n *users.Notice) { n.SendAt, n.Group, n.Replace = time.Now().Add(time.Minute), "g", true },
+		"expires": func(n *users.Notice) { n.ExpiresAt, n.Priority = time.Now().Add(time.Hour), notifyq.PriorityHigh },
+		"later": func(n *users.Notice) {
+			n.SendAt = time.Now().Add(time.Minute)
+			n.Group = "g"
+			n.Replace = true
+		},
 		"sensitive": func(n *users.Notice) { n.Sensitive, n.Data = true, large },
 		"large":     func(n *users.Notice) { n.Data = large },
 	} {

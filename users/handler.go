@@ -185,7 +185,8 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 		}
 		s, err := h.authenticate(r.Context(), h.tokens, cr)
 		defer s.memory.Release()
-		if s.expiry = cr.expiry(); err == nil {
+		s.expiry = cr.expiry()
+		if err == nil {
 			err = serve(w, r, s)
 		}
 		if err != nil {
@@ -365,8 +366,12 @@ func inboxParams(rawQuery string) (p InboxParams, err error) {
 			return p, invalid(name, "must not be empty")
 		}
 	}
-	p.Cursor, p.Unread, p.Archived = query.Get("cursor"), query.Get("unread") == "true", query.Get("archived") == "true"
-	p.Key, p.Group, p.Category = query.Get("key"), query.Get("group"), query.Get("category")
+	p.Cursor = query.Get("cursor")
+	p.Unread = query.Get("unread") == "true"
+	p.Archived = query.Get("archived") == "true"
+	p.Key = query.Get("key")
+	p.Group = query.Get("group")
+	p.Category = query.Get("category")
 	return p, nil
 }
 

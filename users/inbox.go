@@ -227,10 +227,16 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 		targets := []any{&listed, &item.ID, &state, &item.Category, &created, &item.Title, &item.Body, &item.URL, &item.Key, &item.Group, &data}
 		return c.query(ctx, q, only.listSQL, append([]any{u.ref, states, before, p.Limit + 1}, only.args...), targets, func() error {
 			if listed {
-				item.CreatedAt, item.Seen, item.Read, item.Archived = created.Time.UTC(), state >= stateSeen, state >= stateRead, state == stateArchived
+				item.CreatedAt = created.Time.UTC()
+				item.Seen = state >= stateSeen
+				item.Read = state >= stateRead
+				item.Archived = state == stateArchived
 				item.Data = ItemData(data)
 				page.Items = append(page.Items, item)
-			} else if unread = append(unread, item.ID); state == stateUnseen {
+				return nil
+			}
+			unread = append(unread, item.ID)
+			if state == stateUnseen {
 				page.Unseen++
 			}
 			return nil
@@ -241,7 +247,8 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 	}
 	slices.SortFunc(page.Items, func(a, b Item) int { return newestFirst(a.ID, b.ID) })
 	slices.SortFunc(unread, newestFirst)
-	if page.Unread = min(len(unread), maxCount); len(page.Items) > p.Limit {
+	page.Unread = min(len(unread), maxCount)
+	if len(page.Items) > p.Limit {
 		page.Items, page.NextCursor = page.Items[:p.Limit], encodeIDs(page.Items[p.Limit-1].ID)
 	}
 	if p.Cursor == "" && !p.Archived && only.args == nil {

@@ -68,7 +68,9 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	case decided && !f.allows(a, via.Fallback):
 		a.channels[via.Fallback] = skipPreference
 	default:
-		contacts, fallbacks, a.channels[via.Fallback] = fallbacks, nil, a.lacks(via.Fallback)
+		contacts = fallbacks
+		fallbacks = nil
+		a.channels[via.Fallback] = a.lacks(via.Fallback)
 	}
 	if len(contacts) > 0 {
 		a.jobs = append(a.jobs, jobsFor(a, via, contacts, fallbacks)...)

@@ -213,7 +213,9 @@ func TestLocalTimesFollowEachUsersZone(t *testing.T) {
 		u.TimeZone = c.zone
 		a.put(u)
 		n := news(names("k", i+1)[i], "ann")
-		n.SendAt, n.ExpiresAt, n.Local = c.day.Add(c.clock), c.day.Add(20*time.Hour), true
+		n.SendAt = c.day.Add(c.clock)
+		n.ExpiresAt = c.day.Add(20 * time.Hour)
+		n.Local = true
 		require.Equal(t, c.day.Add(c.utc), a.job(a.notify(n).Jobs[0]).ScheduledAt.UTC(), c.zone)
 	}
 }

@@ -121,7 +121,8 @@ func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, 
 		if _, own := cfg.Payloads[channel]; own {
 			continue
 		}
-		if cfg.Payloads[channel] = s.Remote[channel]; s.Remote[channel] == nil {
+		cfg.Payloads[channel] = s.Remote[channel]
+		if s.Remote[channel] == nil {
 			cfg.Payloads[channel] = core.BuiltIn(validatorOf(s.Worker.Providers[channel]))
 		}
 	}
@@ -162,7 +163,9 @@ func validatorOf(p notifyq.ProviderConfig) func(json.RawMessage) error {
 
 func (a *App) configureWorker() error {
 	c, w := a.Users, &a.worker
-	w.Client, w.AutoSuppress, w.Providers = a.Queue, true, maps.Clone(w.Providers)
+	w.Client = a.Queue
+	w.AutoSuppress = true
+	w.Providers = maps.Clone(w.Providers)
 	w.Schema, w.Logger = cmp.Or(w.Schema, c.core.Store.Schema()), cmp.Or(w.Logger, c.core.Log)
 	if w.UnsubscribeURL == "" && c.cfg.URL != "" {
 		w.UnsubscribeURL = c.cfg.URL + "/unsubscribe"

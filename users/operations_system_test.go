@@ -26,7 +26,9 @@ import (
 func (a *app) runUntil(done func() bool) {
 	a.t.Helper()
 	cfg := a.worker
-	cfg.PollInterval, cfg.RecoveryInterval, cfg.Logger = 20*time.Millisecond, 100*time.Millisecond, slog.New(slog.DiscardHandler)
+	cfg.PollInterval = 20 * time.Millisecond
+	cfg.RecoveryInterval = 100 * time.Millisecond
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	worker, err := notifyq.NewWorker(a.pool, cfg)
 	require.NoError(a.t, err)
 	ctx, stop := context.WithCancel(a.t.Context())
@@ -165,7 +167,10 @@ func TestSystemATenantsEventsNameItsUserUntilErasure(t *testing.T) {
 		_, _, err := admin.ForTenant(tenant).WebhookEndpoints().Create(ctx, "main", notifyq.WebhookSettings{URL: "https://" + tenant + ".example"}, op)
 		require.NoError(t, err)
 	}
-	root.worker.TenantWebhooks, root.worker.Publisher, root.worker.Relay, root.worker.RequestEvents = hooks, outbox, hooks.Relay, true
+	root.worker.TenantWebhooks = hooks
+	root.worker.Publisher = outbox
+	root.worker.Relay = hooks.Relay
+	root.worker.RequestEvents = true
 	a := root.tenant("acme")
 	a.put(person("zoe-42", "zoe-old@example.com"))
 	a.notify(news("a", "zoe-42"))
@@ -181,7 +186,8 @@ func TestSystemATenantsEventsNameItsUserUntilErasure(t *testing.T) {
 	for _, p := range []*notifyqtest.Publisher{sent["https://acme.example"], outbox} {
 		var topics []string
 		for _, e := range p.Events() {
-			if topics = append(topics, e.Topic); e.Topic != notifyq.TopicSuppressionAdded {
+			topics = append(topics, e.Topic)
+			if e.Topic != notifyq.TopicSuppressionAdded {
 				require.Contains(t, string(e.Body), `"user":"zoe-42"`)
 			}
 		}

@@ -135,7 +135,9 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 		return view{}, err
 	}
 	var changes []Preference
-	action, status, source := form.Get("action"), http.StatusOK, fromLink
+	action := form.Get("action")
+	status := http.StatusOK
+	source := fromLink
 	switch p := findPreference(list, linked); {
 	case form == nil:
 	case action == "save":

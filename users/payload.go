@@ -196,7 +196,8 @@ func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape,
 	if err == nil && p.share != nil && digest == nil && len(s.extra)+len(s.template) > minSharedBytes {
 		var parts sharedParts
 		parts, err = p.sharedParts(channel, s)
-		if s.extra = parts.extra; s.template != nil {
+		s.extra = parts.extra
+		if s.template != nil {
 			s.template = p.template(u, parts.member, parts.variables)
 		}
 	}

@@ -219,7 +219,8 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 		&r.ref, &r.tenant, &r.address, &r.category, (*string)(&r.channel), &r.enabled, &at, &r.source, &sourceAt, &r.reset, &offAt, &offSource,
 	}
 	err := c.query(ctx, q, choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
-		if r.at, r.sourceAt = at.Time, sourceAt.Time; r.address == "" {
+		r.at, r.sourceAt = at.Time, sourceAt.Time
+		if r.address == "" {
 			all[r.ref] = append(all[r.ref], r.choice)
 		} else {
 			past, addresses = append(past, r), append(addresses, r.address)
@@ -306,7 +307,9 @@ func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
 			continue
 		}
 		var job store.Claimed
-		job.Tenant, job.Channel, job.Category = c.tenant, string(k.channel), p.Category
+		job.Tenant = c.tenant
+		job.Channel = string(k.channel)
+		job.Category = p.Category
 		reachable := true
 		for _, e := range k.entries {
 			if !suppression.Blocks(&e, &job, p.Essential) {

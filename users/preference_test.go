@@ -21,7 +21,8 @@ const oneClick = "List-Unsubscribe=One-Click"
 
 func (s *site) suppress(e notifyq.Suppression) {
 	s.t.Helper()
-	if e.Channel = email; e.Address == "" {
+	e.Channel = email
+	if e.Address == "" {
 		e.Address = annsEmail
 	}
 	if !e.AllTenants && e.Tenant == "" {

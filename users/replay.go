@@ -28,7 +28,9 @@ func (c *Client) writePreferenceEvents(ctx context.Context, q store.Querier, id 
 	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
 		for i, p := range wanted {
 			e := c.restoreEvent(k, journal.PreferenceChanged, id, ref.String())
-			e.Category, e.Channel, e.Enabled = strings.ToLower(p.Category), string(p.Channel), p.Enabled
+			e.Category = strings.ToLower(p.Category)
+			e.Channel = string(p.Channel)
+			e.Enabled = p.Enabled
 			if p.Channel == AllChannels {
 				first := slices.IndexFunc(list, func(o Preference) bool { return o.Category == p.Category })
 				e.WholeCategory = true

@@ -81,7 +81,10 @@ func replayTwice(t *testing.T, root *notifyq.Client, events string) notifyq.Repl
 
 func (a *app) queueMail(name, text string, n notifyq.Notification) notifyq.Job {
 	a.t.Helper()
-	n.IdempotencyKey, n.Recipient, n.Channel, n.Payload = uuid.NewString(), name+"@x.test", email, json.RawMessage(`{"text":"`+text+`"}`)
+	n.IdempotencyKey = uuid.NewString()
+	n.Recipient = name + "@x.test"
+	n.Channel = email
+	n.Payload = json.RawMessage(`{"text":"` + text + `"}`)
 	s, err := a.queue.Schedule(a.t.Context(), n)
 	require.NoError(a.t, err)
 	return a.job(s.Job.ID)
@@ -350,7 +353,9 @@ func TestReplayLeavesExpiredItemsOutOfADigest(t *testing.T) {
 	item := notifyq.Notification{Category: "code", Digest: &notifyq.Digest{Window: time.Hour}}
 	lasting := item
 	lasting.ExpiresAt = time.Now().Add(24 * time.Hour)
-	first, stale, _ := a.queueMail("ann", "1", lasting), a.queueMail("ann", "2", item), a.queueMail("ann", "3", lasting)
+	first := a.queueMail("ann", "1", lasting)
+	stale := a.queueMail("ann", "2", item)
+	_ := a.queueMail("ann", "3", lasting)
 	require.NoError(t, notifyqtest.Advance(t.Context(), a.pool, a.db.Schema, 2*time.Hour))
 	restore := a.backUp()
 	require.Len(t, a.run(0), 1)

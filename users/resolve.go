@@ -32,7 +32,9 @@ const unknownUser = "unknown_user"
 // package's, and its Prepare hook runs before rendering.
 func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker := *c
-	worker.tx, worker.sqlTx, worker.broken = nil, nil, nil
+	worker.tx = nil
+	worker.sqlTx = nil
+	worker.broken = nil
 	h := &hooks{c: &worker}
 	h.cache.Store(new(cachedCategories))
 	core.Attach(cfg, h.wrap)
@@ -229,7 +231,9 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 	for _, t := range targets {
 		declared := ""
 		if !t.Essential && !asked[t.Category] {
-			sql, declared, asked[t.Category] = resolveSQL, h.declaredName(t.Category), true
+			sql = resolveSQL
+			declared = h.declaredName(t.Category)
+			asked[t.Category] = true
 		}
 		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), h.c.core.Canonical(string(t.Channel), t.Recipient), declared)
 	}
@@ -241,7 +245,9 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 	columns := []any{&definition, &n, &ref, &r.secret, &r.erasing, &r.zone, &address, &r.mayHaveChosen}
 	return found, categories, h.c.query(ctx, q, sql, rows.args(), columns, func() (err error) {
 		if ref.Valid {
-			r.ref, r.current, r.address = ref.Bytes, !address.Valid, address.String
+			r.ref = ref.Bytes
+			r.current = !address.Valid
+			r.address = address.String
 			found[n-1] = r
 		}
 		if definition.Valid {

@@ -42,11 +42,17 @@ func TestSystemQuietHoursUseTheCurrentZone(t *testing.T) {
 	require.NoError(t, err)
 	quiet := notifyq.QuietHours{From: now.Add(-time.Hour).Format("15:04"), Until: now.Add(time.Hour).Format("15:04")}
 	require.NoError(t, a.queue.Policies().Set(ctx, "news", notifyq.Policy{QuietHours: []notifyq.QuietHours{quiet}, TimeZone: "UTC"}, op))
-	ann, ben, cy := person("ann", "ann@example.com"), person("ben", "ben@example.com"), person("cy", "cy@example.com")
-	ann.TimeZone, ben.TimeZone, cy.TimeZone = "UTC", "Asia/Tokyo", "Asia/Tokyo"
+	ann := person("ann", "ann@example.com")
+	ben := person("ben", "ben@example.com")
+	cy := person("cy", "cy@example.com")
+	ann.TimeZone = "UTC"
+	ben.TimeZone = "Asia/Tokyo"
+	cy.TimeZone = "Asia/Tokyo"
 	a.put(ann, ben, cy)
 	a.notify(news("a", "ann", "ben", "cy"))
-	ann.TimeZone, ben.TimeZone, cy.TimeZone = "Asia/Tokyo", "UTC", ""
+	ann.TimeZone = "Asia/Tokyo"
+	ben.TimeZone = "UTC"
+	cy.TimeZone = ""
 	a.put(ann, ben, cy)
 	require.Equal(t, []string{"ann@example.com [a]"}, a.run(0))
 	require.Equal(t, []string{"ben@example.com [a]", "cy@example.com [a]"}, a.run(2*time.Hour))
@@ -328,7 +334,8 @@ func TestSystemAnAddressChangeMakesOneDigest(t *testing.T) {
 					a.put(person("ann", step))
 					continue
 				}
-				if jobs[step] = a.notify(news(step, "ann")).Jobs[0]; step == "a" {
+				jobs[step] = a.notify(news(step, "ann")).Jobs[0]
+				if step == "a" {
 					require.NoError(t, notifyqtest.Advance(ctx, a.db.Pool, a.db.Schema, 30*time.Minute))
 				}
 			}

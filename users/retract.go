@@ -117,9 +117,15 @@ select true from @user_notices n where n.tenant = $1 and n.content is not null a
 )
 
 func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (done Retracted, err error) {
-	name, clearSQL, noticesSQL, jobsSQL := r.Key, retractKeySQL, noticesOfKeySQL, jobsOfKeySQL
+	name := r.Key
+	clearSQL := retractKeySQL
+	noticesSQL := noticesOfKeySQL
+	jobsSQL := jobsOfKeySQL
 	if r.Group != "" {
-		name, clearSQL, noticesSQL, jobsSQL = r.Group, retractGroupSQL, noticesOfGroupSQL, jobsOfGroupSQL
+		name = r.Group
+		clearSQL = retractGroupSQL
+		noticesSQL = noticesOfGroupSQL
+		jobsSQL = jobsOfGroupSQL
 	}
 	var ungrouped bool
 	now, oldSnapshot, err := c.lockExclusively(ctx, q, r)
@@ -138,7 +144,9 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 	var notices, items, cleared, changed int
 	var due pgtype.Timestamptz
 	err = c.query(ctx, q, clearSQL, []any{c.tenant, name}, []any{&key, &notices, &items, &cleared, &due}, func() error {
-		done.Notices, done.Items, changed = done.Notices+notices, done.Items+items, changed+cleared
+		done.Notices += notices
+		done.Items += items
+		changed += cleared
 		addMark(&marks, key, r.Group, due.Time)
 		keys = append(keys, key)
 		return nil
@@ -240,7 +248,8 @@ func addHashedMark(marks *columns, ref, scope uuid.UUID, due time.Time) {
 
 // marks returns the marks that would retract the notice. They have the same ref.
 func (n *Notice) marks() (marks columns) {
-	if addMark(&marks, n.Key, "", time.Time{}); n.Group != "" {
+	addMark(&marks, n.Key, "", time.Time{})
+	if n.Group != "" {
 		addMark(&marks, n.Key, n.Group, time.Time{})
 	}
 	return marks

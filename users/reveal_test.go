@@ -94,7 +94,9 @@ func TestRevealShowsWhatWasSentAfterTheUserHasChanged(t *testing.T) {
 	long.Key, long.Extra = "long", map[notifyq.Channel]json.RawMessage{email: []byte(`{"replyTo":"help@example.com"}`)}
 	for i := range 20 {
 		u := person(fmt.Sprint("u", i), fmt.Sprintf("u%d@example.com", i))
-		u.Locale, u.TimeZone, long.To = "de", "Asia/Tokyo", append(long.To, u.ID)
+		u.Locale = "de"
+		u.TimeZone = "Asia/Tokyo"
+		long.To = append(long.To, u.ID)
 		a.put(u)
 	}
 	a.notify(long)

@@ -165,7 +165,9 @@ func (f *fanOut) planItem(a *addressee, via *Via) (_ skip, err error) {
 		return f.whyOff(a, Inbox), nil
 	}
 	if scheduled {
-		a.notice, a.createdAt, a.dueAt = noticeID(a.sendAt), a.sendAt, latest(a.dueAt, a.sendAt)
+		a.notice = noticeID(a.sendAt)
+		a.createdAt = a.sendAt
+		a.dueAt = latest(a.dueAt, a.sendAt)
 	}
 	a.item, err = f.payloads.item(&a.User)
 	if a.reached = a.item != nil; !a.reached {

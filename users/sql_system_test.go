@@ -239,9 +239,12 @@ func TestSystemStatementsUseIndexesOnSmallTables(t *testing.T) {
 select c.relname, array(select a.attname from pg_attribute a where a.attrelid = c.oid and a.attnum <= 2 order by a.attnum)
   from pg_class c where c.relnamespace = $1::text::regnamespace and c.relkind = 'i'`
 	rows, _ := a.pool.Query(ctx, firstColumnsSQL, a.db.Schema)
-	first, index, columns := map[string]string{}, "", []string{}
+	first := map[string]string{}
+	index := ""
+	columns := []string{}
 	_, err := pgx.ForEachRow(rows, []any{&index, &columns}, func() error {
-		if first[index] = columns[0]; columns[0] == "tenant" && len(columns) > 1 {
+		first[index] = columns[0]
+		if columns[0] == "tenant" && len(columns) > 1 {
 			first[index] = columns[1]
 		}
 		return nil

@@ -73,7 +73,8 @@ func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, er
 	}
 	l := &listener{ctx: ctx, latest: make(chan summary, 1)}
 	h.users[ref] = append(h.users[ref], l)
-	if h.open++; h.stop == nil {
+	h.open++
+	if h.stop == nil {
 		var polling context.Context // outlives this stream, so it must not keep its context
 		polling, h.stop = context.WithCancel(context.Background())
 		go h.poll(polling, c) //nolint:contextcheck // each query has the values of an open stream
@@ -237,7 +238,8 @@ func (c *Client) readSummaries(ctx context.Context, q store.Querier, refs []uuid
 	var hasDue bool
 	targets := []any{&ref, &s.Unread, &s.Unseen, &s.checksum, &s.NewestID, &hasDue}
 	err = c.query(ctx, q, summariesSQL, []any{uuid.UUIDs(refs).Strings(), maxCount}, targets, func() error {
-		if s.Unread, s.exists = min(s.Unread, maxCount), true; hasDue {
+		s.Unread, s.exists = min(s.Unread, maxCount), true
+		if hasDue {
 			due = append(due, ref)
 		}
 		found[ref], s = s, summary{} // scanning NULL leaves a UUID unchanged

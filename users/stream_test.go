@@ -241,7 +241,9 @@ func (w *stalledWriter) FlushError() error {
 func TestASlowClientDelaysNobodyAndIsDropped(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, inboxOnly)
-	token, server, done := s.token("ann"), s.serve(), make(chan struct{})
+	token := s.token("ann")
+	server := s.serve()
+	done := make(chan struct{})
 	slow, r := &stalledWriter{ResponseRecorder: httptest.NewRecorder(), fail: make(chan struct{})}, httptest.NewRequestWithContext(s.ctx, http.MethodGet, "/me/stream", nil)
 	r.Header.Set("Authorization", "Bearer "+token)
 	go func() {

@@ -193,7 +193,9 @@ func TestALockTimeoutLeavesTheTransactionUsable(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(conn.Release)
 		for i, table := range []string{"users", "", "users", "users", "", "notifications"} {
-			other, want, timeout := a.begin(), "", "0"
+			other := a.begin()
+			want := ""
+			timeout := "0"
 			if table != "" {
 				_, err = other.Exec(ctx, "lock table "+a.db.Schema+"."+table)
 				require.NoError(t, err)

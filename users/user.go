@@ -186,7 +186,9 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 	if len(users) > maxUsers {
 		return nil, tooMany("Users", maxUsers)
 	}
-	rows, seen, imported := make([]*userRow, len(users)), make(map[string]bool, len(users)), 0
+	rows := make([]*userRow, len(users))
+	seen := make(map[string]bool, len(users))
+	imported := 0
 	for i := range users {
 		r := &userRow{User: &users[i]}
 		if len(users) > 1 {

@@ -112,7 +112,9 @@ func names(prefix string, n int) (all []string) {
 
 func TestInvalidUsersAndDevicesAreRefused(t *testing.T) {
 	t.Parallel()
-	a, ctx, long := newApp(t), t.Context(), strings.Repeat("x", 256)
+	a := newApp(t)
+	ctx := t.Context()
+	long := strings.Repeat("x", 256)
 	many := map[notifyq.Channel]string{}
 	for _, name := range names("CHAT", 17) {
 		many[notifyq.Channel(name)] = "ann"
@@ -169,7 +171,9 @@ func TestInvalidUsersAndDevicesAreRefused(t *testing.T) {
 
 func TestInvalidCategoriesAreRefused(t *testing.T) {
 	t.Parallel()
-	a, ctx, tooLong := newApp(t, users.Via{Channel: email}), t.Context(), 91*24*time.Hour
+	a := newApp(t, users.Via{Channel: email})
+	ctx := t.Context()
+	tooLong := 91 * 24 * time.Hour
 	for field, all := range map[string][][]users.Via{
 		"Via":                  {nil, make([]users.Via, 9)},
 		"Via[0].Channel":       {{{}}, {{Channel: users.Inbox, Delay: time.Second}}, {{Channel: "INBOX.x"}}},
