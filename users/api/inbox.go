@@ -77,7 +77,8 @@ func ownRoutes() (all []route.Route) {
 		return route.Route{Op: huma.Operation{Method: method, Path: path, Hidden: true}}
 	}
 	for _, r := range documented {
-		if all = append(all, r); r.Op.Method != http.MethodPatch { // its path also has GET
+		all = append(all, r)
+		if r.Op.Method != http.MethodPatch { // its path also has GET
 			all = append(all, hidden(http.MethodOptions, r.Op.Path))
 		}
 	}
