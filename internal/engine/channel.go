@@ -32,16 +32,16 @@ type channelState struct {
 	prepares  func(*store.Claimed) bool // whether a job goes to the Prepare hook
 	hooks     store.Hooks
 
-	levels    [high + 1]level // by priority
-	tenants   map[string]*tenantLoad
-	slots     []*Job // starting and running
-	slow      int    // slots taken by slow calls
-	overdraft overdraft
-	waiting   int
-	claimed   int    // jobs that the worker holds, and reserved room
-	checking  []*Job // claimed, but still at the gate, highest priority first; see checkInBackground
-	handedOff int    // room reserved for handoffs
-	abandoned int    // calls that ignored their context and have not returned
+	priorities [high + 1]priorityState // by priority
+	tenants    map[string]*tenantLoad
+	slots      []*Job // starting and running
+	slow       int    // slots taken by slow calls
+	overdraft  overdraft
+	waiting    int
+	claimed    int    // jobs that the worker holds, and reserved room
+	checking   []*Job // claimed, but still at the gate, highest priority first; see checkInBackground
+	handedOff  int    // room reserved for handoffs
+	abandoned  int    // calls that ignored their context and have not returned
 
 	backlog    int // priority at which the last claim left startable jobs behind; 0: none
 	lastClaim  time.Time
@@ -64,8 +64,8 @@ type channelState struct {
 	skippedTenant atomic.Bool // a tenant was held since the last refreshLimits
 }
 
-// level is one priority of a channel.
-type level struct {
+// priorityState is the jobs of one channel and priority.
+type priorityState struct {
 	queues  []*flowQueue // in round-robin order
 	byFlow  map[store.Flow]*flowQueue
 	waiting int
@@ -119,7 +119,7 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 	}
 	ch.addProviders(cfg)
 	for p := low; p <= high; p++ {
-		ch.levels[p] = level{byFlow: make(map[store.Flow]*flowQueue), more: true}
+		ch.priorities[p] = priorityState{byFlow: make(map[store.Flow]*flowQueue), more: true}
 	}
 	return ch
 }
@@ -131,16 +131,16 @@ func (ch *channelState) stuck() bool { return ch.abandoned >= 4*ch.share.maxRunn
 // wake notes that any priority may have new due jobs.
 func (ch *channelState) wake() {
 	for p := low; p <= high; p++ {
-		ch.levels[p].more, ch.levels[p].flows.stale = true, true
+		ch.priorities[p].more, ch.priorities[p].flows.stale = true, true
 	}
 }
 
 // mayHaveDue reports whether the queue may have due jobs for ch.
 func (ch *channelState) mayHaveDue() bool {
-	return ch.levels[low].mayHaveDue() || ch.levels[normal].mayHaveDue() || ch.levels[high].mayHaveDue()
+	return ch.priorities[low].mayHaveDue() || ch.priorities[normal].mayHaveDue() || ch.priorities[high].mayHaveDue()
 }
 
-func (lv *level) mayHaveDue() bool { return lv.more || lv.flows.len() > 0 }
+func (ps *priorityState) mayHaveDue() bool { return ps.more || ps.flows.len() > 0 }
 
 func (ch *channelState) attach(j *Job) {
 	load := ch.tenants[j.Tenant]
@@ -165,21 +165,21 @@ func (ch *channelState) detach(j *Job) {
 
 // push puts j behind the waiting jobs of its flow.
 func (ch *channelState) push(j *Job) {
-	lv, flow := &ch.levels[j.Priority], j.flow()
+	ps, flow := &ch.priorities[j.Priority], j.flow()
 	if j.probe || j.newest {
 		flow.Subqueue = probeSubqueue
 	}
 	if j.Packed {
 		flow.Subqueue = j.packed.subqueue(flow.Subqueue)
 	}
-	q := lv.byFlow[flow]
+	q := ps.byFlow[flow]
 	if q == nil {
 		q = &flowQueue{flow: flow}
-		at := len(lv.queues)
-		if at > 0 && lv.queues[0].front().load.weight > j.load.weight {
+		at := len(ps.queues)
+		if at > 0 && ps.queues[0].front().load.weight > j.load.weight {
 			at = 0 // it could otherwise be released before the heavier tenant's turn ends
 		}
-		lv.byFlow[flow], lv.queues = q, slices.Insert(lv.queues, at, q)
+		ps.byFlow[flow], ps.queues = q, slices.Insert(ps.queues, at, q)
 	}
 	q.push(j)
 	j.state, j.queue = waiting, q
@@ -188,29 +188,29 @@ func (ch *channelState) push(j *Job) {
 
 // take removes a waiting job, and moves its flow to the end of the round if its turn is over.
 func (ch *channelState) take(j *Job) {
-	lv, q := &ch.levels[j.Priority], j.queue
+	ps, q := &ch.priorities[j.Priority], j.queue
 	q.remove(j)
 	j.state, j.queue = ended, nil
 	ch.countWaiting(j, -1)
 	if j.load.endsTurn() || q.len() == 0 {
-		moveToEnd(lv.queues, q)
+		moveToEnd(ps.queues, q)
 	}
 	if q.len() == 0 {
-		lv.queues = slices.Delete(lv.queues, len(lv.queues)-1, len(lv.queues))
-		delete(lv.byFlow, q.flow)
+		ps.queues = slices.Delete(ps.queues, len(ps.queues)-1, len(ps.queues))
+		delete(ps.byFlow, q.flow)
 	}
 }
 
 func (ch *channelState) countWaiting(j *Job, n int) {
 	ch.waiting += n
-	ch.levels[j.Priority].waiting += n
+	ch.priorities[j.Priority].waiting += n
 	j.load.waiting[j.Priority] += n
 }
 
 // takeWhile removes jobs from the front of each flow while they match, highest priority first.
 func (ch *channelState) takeWhile(match func(*Job) bool) (jobs []*Job) {
 	for p := high; p >= low; p-- {
-		for _, q := range slices.Clone(ch.levels[p].queues) {
+		for _, q := range slices.Clone(ch.priorities[p].queues) {
 			for q.len() > 0 && match(q.front()) {
 				jobs = append(jobs, q.front())
 				ch.take(q.front())
@@ -225,7 +225,7 @@ func (ch *channelState) takeAll() []*Job { return ch.takeWhile(func(*Job) bool {
 // top returns the highest priority that waits, or 0.
 func (ch *channelState) top() int {
 	p := high
-	for p > 0 && ch.levels[p].waiting == 0 {
+	for p > 0 && ch.priorities[p].waiting == 0 {
 		p--
 	}
 	return p

@@ -383,7 +383,7 @@ func (cj *claimedJobs) waitingAhead(n int, now time.Time, within func(*channelSt
 			continue // a single delivery takes longer
 		}
 		for p := high; p >= low; p-- {
-			queues := ch.levels[p].queues
+			queues := ch.priorities[p].queues
 			for i, q := range queues {
 				if ch.targetOf(q.front(), now).Restricted {
 					continue

@@ -11,7 +11,7 @@ import (
 
 // An old snapshot keeps the index entries of every job claimed since it began, and a scan from the beginning must read them
 // all. That would stop the claimer for longer and longer. While such scans are slow, a background task does them instead. It
-// gives each level a floor, which claims and surveys use in place of the beginning. Each use of the floors requests another
+// gives each priority a floor, which claims and surveys use in place of the beginning. Each use of the floors requests another
 // search, which finds the jobs below them. An idle worker therefore searches only as often as it polls.
 
 const (
@@ -28,7 +28,7 @@ const (
 	floorPatience = time.Second
 )
 
-// floor is a time before which a level had no due job when it was last searched.
+// floor is a time before which a priority had no due job when it was last searched.
 type floor struct {
 	at       time.Time // zero: there is none
 	released time.Time // the earliest job that this worker released since the search began, which it may have missed
@@ -99,7 +99,7 @@ func (cj *claimedJobs) beginFloorSearch() (channels []string) {
 	for _, ch := range cj.channels {
 		channels = append(channels, ch.Channel)
 		for p := low; p <= high; p++ {
-			ch.levels[p].floor.released = time.Time{}
+			ch.priorities[p].floor.released = time.Time{}
 		}
 	}
 	return channels
@@ -114,7 +114,7 @@ func (cj *claimedJobs) setFloors(oldest []store.Oldest) (lowered bool) {
 	}
 	cj.hasFloors = true
 	for _, o := range oldest {
-		f := &cj.byChannel[o.Channel].levels[o.Priority].floor
+		f := &cj.byChannel[o.Channel].priorities[o.Priority].floor
 		if !f.released.IsZero() && f.released.Before(o.At) {
 			o.At = f.released
 		}
@@ -127,7 +127,7 @@ func (cj *claimedJobs) removeFloors() (had bool) {
 	had, cj.hasFloors = cj.hasFloors, false
 	for _, ch := range cj.channels {
 		for p := low; p <= high; p++ {
-			ch.levels[p].floor.at = time.Time{}
+			ch.priorities[p].floor.at = time.Time{}
 		}
 	}
 	return had

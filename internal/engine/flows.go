@@ -19,14 +19,14 @@ const (
 	minSurveyGap = 20 * time.Millisecond
 	maxSurveyGap = time.Second
 	surveyShare  = 10
-	// maxFlows bounds the memory of one level. Further flows are added as others drain.
+	// maxFlows bounds the memory of one channel and priority. Further flows are added as others drain.
 	maxFlows = 100_000
 	// skipCost is the pause per job moved to a subqueue, while the claims find nothing else. It keeps a backlog that is
 	// all for one failing destination from loading the database.
 	skipCost = time.Millisecond
 )
 
-// flows is the flows of one level that are known to have due jobs. They are tracked only while the level has a backlog or
+// flows is the flows of one channel and priority that are known to have due jobs. They are tracked only while the priority has a backlog or
 // its channel a restriction.
 type flows struct {
 	round    list.List // of *tenantFlows, next to be served first
@@ -138,21 +138,21 @@ func (fs *flows) sweep(survey int) {
 // byFlow reports whether a priority is claimed flow by flow. Otherwise it is claimed in order of due time, which is
 // cheaper.
 func (ch *channelState) byFlow(priority int) bool {
-	fs := &ch.levels[priority].flows
+	fs := &ch.priorities[priority].flows
 	return fs.len() > 1 || (fs.len() == 1 && (ch.restricted() || ch.hasLimitedTenant(priority) || fs.first().Hooks() != 0))
 }
 
 func (fs *flows) first() *flow { return fs.round.Front().Value.(*tenantFlows).flows[0] }
 
 func (ch *channelState) needsSurvey(priority int, now time.Time) bool {
-	lv := &ch.levels[priority]
-	if lv.filled || lv.flows.len() > 0 {
-		return lv.flows.stale || lv.flows.cursor != nil || now.Sub(lv.flows.surveyedAt) >= surveyEvery
+	ps := &ch.priorities[priority]
+	if ps.filled || ps.flows.len() > 0 {
+		return ps.flows.stale || ps.flows.cursor != nil || now.Sub(ps.flows.surveyedAt) >= surveyEvery
 	}
-	return lv.flows.stale && ch.restricted()
+	return ps.flows.stale && ch.restricted()
 }
 
-// survey is a search for the flows of one level.
+// survey is a search for the flows of one channel and priority.
 type survey struct {
 	channel  *channelState
 	priority int
@@ -165,12 +165,12 @@ func (cj *claimedJobs) surveysDue(now time.Time) (due []survey) {
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
 		for p := high; p >= low && !cj.stalled; p-- {
-			if fs := &ch.levels[p].flows; ch.needsSurvey(p, now) && !now.Before(fs.surveyAfter) {
+			if fs := &ch.priorities[p].flows; ch.needsSurvey(p, now) && !now.Before(fs.surveyAfter) {
 				fs.stale = false
 				if fs.cursor == nil {
 					fs.surveys++
 				}
-				due = append(due, survey{ch, p, ch.levels[p].floor.at, fs.cursor})
+				due = append(due, survey{ch, p, ch.priorities[p].floor.at, fs.cursor})
 			}
 		}
 	}
@@ -180,8 +180,8 @@ func (cj *claimedJobs) surveysDue(now time.Time) (due []survey) {
 func (cj *claimedJobs) applySurvey(s survey, found store.Survey, sent, now time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	lv := &s.channel.levels[s.priority]
-	fs := &lv.flows
+	ps := &s.channel.priorities[s.priority]
+	fs := &ps.flows
 	first := int(cj.random() * float64(len(found.Flows))) // so that workers do not follow each other round
 	for i := range found.Flows {
 		if due := found.Flows[(first+i)%len(found.Flows)]; fs.len() < maxFlows || fs.byName[due.Flow] != nil {
@@ -192,13 +192,13 @@ func (cj *claimedJobs) applySurvey(s survey, found store.Survey, sent, now time.
 		fs.sweep(fs.surveys)
 	}
 	if fs.len() == 0 && fs.cursor == nil {
-		lv.filled, lv.credit = false, 0
+		ps.filled, ps.credit = false, 0
 	}
 	// A fast flow needs a slot before its jobs can be claimed and counted as demand.
 	if ch := s.channel; ch.slow > 0 && slices.ContainsFunc(found.Flows, func(f store.DueFlow) bool {
 		return !ch.flowTarget(breaker.TraitsOfFlow(f.Flow), f.Flow, s.priority, now).Restricted
 	}) {
-		lv.demand.note(len(ch.slots)-ch.slow+1, now)
+		ps.demand.note(len(ch.slots)-ch.slow+1, now)
 	}
 	took := min(fs.took, now.Sub(sent)) // one slow survey must not delay the next
 	fs.took, fs.surveyedAt = now.Sub(sent), now
@@ -234,7 +234,7 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 		if c.moved+c.released == 0 {
 			continue
 		}
-		f := ch.levels[from.priority].flows.add(from.Flow)
+		f := ch.priorities[from.priority].flows.add(from.Flow)
 		if 2*c.moved > c.all {
 			f.skipped = c.moved
 		}
@@ -246,18 +246,18 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 
 // rewind makes the next claim find a job that was released to its old place.
 func (ch *channelState) rewind(j *Job) {
-	lv, mark := &ch.levels[j.Priority], j.mark().Before()
-	lv.floor.lower(mark.At)
-	f := lv.flows.add(j.flow())
+	ps, mark := &ch.priorities[j.Priority], j.mark().Before()
+	ps.floor.lower(mark.At)
+	f := ps.flows.add(j.flow())
 	if f.mark.After(mark) {
 		f.mark = mark
 	}
 	if j.newest && !f.searched.Before(mark.At) {
 		f.searched = mark.At.Add(-1)
 	}
-	lv.more = true
-	if lv.mark.After(mark) {
-		lv.mark = mark
+	ps.more = true
+	if ps.mark.After(mark) {
+		ps.mark = mark
 	}
 }
 
@@ -265,9 +265,9 @@ func (ch *channelState) rewind(j *Job) {
 func (cj *claimedJobs) restartFlow(j *Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	lv := &j.channel.levels[j.Priority]
-	lv.floor.lower(j.NextAttemptAt)
-	lv.mark, lv.flows.add(j.storedFlow()).mark = store.Mark{}, store.Mark{}
+	ps := &j.channel.priorities[j.Priority]
+	ps.floor.lower(j.NextAttemptAt)
+	ps.mark, ps.flows.add(j.storedFlow()).mark = store.Mark{}, store.Mark{}
 }
 
 // When the front of a flow is a broken campaign, the job that a person is waiting for is usually at its end. While calls
@@ -295,9 +295,9 @@ func (c *claimer) findNewest(ctx context.Context, ch *channelState) error {
 	slices.SortFunc(candidates, newestFirst)
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	lv := &ch.levels[priority]
-	lv.newest = append(ch.pickNewest(f, candidates, time.Now()), lv.newest...)
-	lv.newest, f.searched = lv.newest[:min(len(lv.newest), maxNewest)], f.Newest
+	ps := &ch.priorities[priority]
+	ps.newest = append(ch.pickNewest(f, candidates, time.Now()), ps.newest...)
+	ps.newest, f.searched = ps.newest[:min(len(ps.newest), maxNewest)], f.Newest
 	return nil
 }
 
@@ -329,7 +329,7 @@ func (cj *claimedJobs) blockedFlow(ch *channelState, now time.Time) (best *flow,
 		return nil, 0
 	}
 	for p := high; p >= low && best == nil; p-- {
-		for t := range ch.levels[p].flows.tenants {
+		for t := range ch.priorities[p].flows.tenants {
 			for _, f := range t.flows {
 				if !f.Newest.After(f.searched) || (best != nil && !f.searched.Before(best.searched)) {
 					continue
@@ -347,14 +347,14 @@ func (cj *claimedJobs) blockedFlow(ch *channelState, now time.Time) (best *flow,
 }
 
 // addNewest makes the plan claim one of the jobs that were found, if it is their turn.
-func (p *channelPlan) addNewest(lv *level) bool {
-	if len(lv.newest) == 0 || lv.tookNewest {
-		lv.tookNewest = false
+func (p *channelPlan) addNewest(ps *priorityState) bool {
+	if len(ps.newest) == 0 || ps.tookNewest {
+		ps.tookNewest = false
 		return false
 	}
 	p.newest = true
-	p.Ranges = lv.newest[:1]
+	p.Ranges = ps.newest[:1]
 	p.Limit = 1
-	lv.newest, lv.tookNewest = lv.newest[1:], true
+	ps.newest, ps.tookNewest = ps.newest[1:], true
 	return true
 }

@@ -96,7 +96,7 @@ func (cj *claimedJobs) rewindTo(j *Job, due, now time.Time) {
 	defer cj.mu.Unlock()
 	j.NextAttemptAt = due
 	j.channel.rewind(j)
-	j.channel.levels[j.Priority].markedAt = now // or the claim would continue from the shared mark
+	j.channel.priorities[j.Priority].markedAt = now // or the claim would continue from the shared mark
 }
 
 // withPassed returns the jobs that pass the gate.
@@ -126,9 +126,9 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 	type count struct{ all, stopped int }
 	counts := make(map[*int]count)
 	for _, j := range jobs {
-		lv := &ch.levels[j.Priority]
-		extra := &lv.skipped
-		if f := lv.flows.byName[j.storedFlow()]; f != nil && ch.byFlow(int(j.Priority)) {
+		ps := &ch.priorities[j.Priority]
+		extra := &ps.skipped
+		if f := ps.flows.byName[j.storedFlow()]; f != nil && ch.byFlow(int(j.Priority)) {
 			extra = &f.skipped
 		}
 		c := counts[extra]

@@ -24,7 +24,7 @@ const (
 	maxHookPause    = time.Second
 )
 
-// hookState is one level's use of the hooks.
+// hookState is one channel and priority's use of the hooks.
 type hookState struct {
 	calls                int
 	reserved, unreserved int  // jobs at the Resolve hook, with and without room in the batch
@@ -40,7 +40,7 @@ type hookCall struct {
 	reserved bool
 }
 
-func (c *hookCall) state() *hookState { return &c.channel.levels[c.jobs[0].Priority].hooks }
+func (c *hookCall) state() *hookState { return &c.channel.priorities[c.jobs[0].Priority].hooks }
 
 // Hooks returns the hooks that are set.
 func (cfg *Config) Hooks() (h store.Hooks) {
@@ -55,7 +55,7 @@ func (cfg *Config) Hooks() (h store.Hooks) {
 
 // hooksReady reports whether ch can take jobs that need the given hooks now.
 func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time) bool {
-	h := &ch.levels[priority].hooks
+	h := &ch.priorities[priority].hooks
 	return ch.hooks.Has(need) && (!need.Has(store.HookResolve) || (h.calls < maxHookCalls && !now.Before(h.resolveAt)))
 }
 
@@ -63,13 +63,13 @@ func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time
 func (a *allowance) allowsHooks(f *flow) bool {
 	need, ch := f.Hooks(), a.channel
 	return ch.hooksReady(need, a.priority, a.now) &&
-		(!need.Has(store.HookResolve) || 2*ch.levels[a.priority].hooks.unreserved <= min(a.want, ch.share.maxClaimed))
+		(!need.Has(store.HookResolve) || 2*ch.priorities[a.priority].hooks.unreserved <= min(a.want, ch.share.maxClaimed))
 }
 
 // resolvingFrom returns how many jobs of at least the given priority are about to return from the hook.
 func (ch *channelState) resolvingFrom(priority int) (n int) {
 	for p := priority; p <= high; p++ {
-		n += ch.levels[p].hooks.reserved
+		n += ch.priorities[p].hooks.reserved
 	}
 	return n
 }
@@ -77,7 +77,7 @@ func (ch *channelState) resolvingFrom(priority int) (n int) {
 // atSlowHook returns how many jobs will need room in the batch when the hook returns.
 func (ch *channelState) atSlowHook() (n int) {
 	for p := low; p <= high; p++ {
-		n += ch.levels[p].hooks.unreserved
+		n += ch.priorities[p].hooks.unreserved
 	}
 	return n
 }
@@ -87,13 +87,13 @@ func (ch *channelState) noteFailure(j *Job, now time.Time) {
 	if j.verdict.Reason != store.WaitsForResolve && j.verdict.Reason != store.WaitsForTemplate {
 		return
 	}
-	lv := &ch.levels[j.Priority]
+	ps := &ch.priorities[j.Priority]
 	extend := func(until time.Time) time.Time {
 		return now.Add(min(max(until.Sub(now), 0)+pausePerFailure, maxHookPause))
 	}
 	if j.resolution != nil && j.resolution.CallFailed {
-		lv.hooks.resolveAt = extend(lv.hooks.resolveAt)
-	} else if f := lv.flows.byName[j.storedFlow()]; f != nil && f.Hooks() != 0 {
+		ps.hooks.resolveAt = extend(ps.hooks.resolveAt)
+	} else if f := ps.flows.byName[j.storedFlow()]; f != nil && f.Hooks() != 0 {
 		f.pausedUntil = extend(f.pausedUntil)
 	}
 }

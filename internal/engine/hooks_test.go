@@ -27,7 +27,7 @@ func TestOnlyAFailedHookCallPausesOtherFlows(t *testing.T) {
 			verdict: gate.Verdict{Action: gate.Wait, Reason: c.reason}, resolution: &gate.Resolution{CallFailed: c.callFailed},
 		}
 		ch, own := &channelState{hooks: both}, &flow{DueFlow: store.DueFlow{Flow: j.storedFlow()}}
-		ch.levels[high].flows.byName = map[store.Flow]*flow{own.Flow: own}
+		ch.priorities[high].flows.byName = map[store.Flow]*flow{own.Flow: own}
 		ch.noteFailure(j, now)
 		require.Equal(t, !c.callFailed, ch.hooksReady(both, high, now), name)
 		require.Equal(t, !c.callFailed, own.pausedUntil.After(now), name)

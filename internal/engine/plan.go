@@ -67,21 +67,21 @@ func (cj *claimedJobs) planChannel(p *channelPlan, limit int, now time.Time) {
 	if cj.lowShare > 0 && cj.planLowShare(p, limit, now) {
 		return
 	}
-	cj.planLevels(p, []int{high, normal, low}, limit, func(priority int) *allowance { return cj.allowance(ch, priority, now) })
+	cj.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance { return cj.allowance(ch, priority, now) })
 }
 
-// planLevels adds ranges for priorities in the given order. It stops at the first that is claimed by flow: if those flows
+// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by flow: if those flows
 // run short, the room belongs to that priority's other flows.
-func (cj *claimedJobs) planLevels(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
+func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
 	ch, worthwhile := p.channel, false
 	for _, priority := range priorities {
-		a, lv := allow(priority), &ch.levels[priority]
+		a, ps := allow(priority), &ch.priorities[priority]
 		forHighSlot := a.room <= 0 && priority == high && cj.highSlotIsFree(a)
 		if forHighSlot {
 			a.room, a.slow = 1, 0
 		}
 		a.room = min(max(a.room, 0), limit)
-		if a.room > 0 && !worthwhile && p.addNewest(lv) {
+		if a.room > 0 && !worthwhile && p.addNewest(ps) {
 			return
 		}
 		if ch.byFlow(priority) {
@@ -92,11 +92,11 @@ func (cj *claimedJobs) planLevels(p *channelPlan, priorities []int, limit int, a
 			if a.room > 0 && ch.backlog == priority {
 				ch.backlog = 0
 			}
-		} else if a.room > 0 && (!forHighSlot || lv.waiting == 0) {
+		} else if a.room > 0 && (!forHighSlot || ps.waiting == 0) {
 			// From here on, a wake-up is newer than what the claim sees.
-			worthwhile, lv.more = worthwhile || lv.mayHaveDue(), false
-			a.room = min(a.room+2*lv.skipped, limit)
-			p.add(store.Range{Priority: int16(priority), Low: lv.mark, LowSince: lv.markedAt, Limit: a.room})
+			worthwhile, ps.more = worthwhile || ps.mayHaveDue(), false
+			a.room = min(a.room+2*ps.skipped, limit)
+			p.add(store.Range{Priority: int16(priority), Low: ps.mark, LowSince: ps.markedAt, Limit: a.room})
 			p.Limit = max(p.Limit, a.room)
 		}
 	}
@@ -108,23 +108,23 @@ func (cj *claimedJobs) planLevels(p *channelPlan, priorities []int, limit int, a
 func (cj *claimedJobs) highSlotIsFree(a *allowance) bool {
 	ch := a.channel
 	free := cj.freeSlotsFor(ch, high, a.now)
-	return free.high > free.general && ch.levels[high].waiting < min(a.want+highExtra, ch.sendRate.within(horizon, a.now))
+	return free.high > free.general && ch.priorities[high].waiting < min(a.want+highExtra, ch.sendRate.within(horizon, a.now))
 }
 
 // planLowShare claims for the priorities below a backlog when they will soon be owed a start.
 func (cj *claimedJobs) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 	ch := p.channel
 	for top := high; top > low; top-- {
-		lv := &ch.levels[top]
-		owed := int(lv.credit + cj.lowShare/(1-cj.lowShare)*float64(lv.waiting))
+		ps := &ch.priorities[top]
+		owed := int(ps.credit + cj.lowShare/(1-cj.lowShare)*float64(ps.waiting))
 		lower := ch.lower(top)
-		if !lv.filled || owed < 1 || slices.ContainsFunc(lower, func(p int) bool { return ch.levels[p].waiting > 0 }) {
+		if !ps.filled || owed < 1 || slices.ContainsFunc(lower, func(p int) bool { return ch.priorities[p].waiting > 0 }) {
 			continue
 		}
 		if top < high {
 			lower = slices.Insert(lower, 0, high)
 		}
-		cj.planLevels(p, lower, limit, func(priority int) *allowance {
+		cj.planPriorities(p, lower, limit, func(priority int) *allowance {
 			a := cj.allowance(ch, priority, now)
 			if priority < top {
 				a.room = min(owed, a.want)
@@ -143,7 +143,7 @@ func (p *channelPlan) add(r store.Range) {
 	if p.full {
 		r.Low, r.LowSince = store.Mark{}, time.Time{}
 	}
-	r.Floor = p.channel.levels[r.Priority].floor.at
+	r.Floor = p.channel.priorities[r.Priority].floor.at
 	p.Ranges = append(p.Ranges, r)
 }
 
@@ -180,17 +180,17 @@ func (p *channelPlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (adde
 // nextTenants returns the next tenants of the round whose flows may start a job. With equal weights, the least busy
 // come first.
 func (a *allowance) nextTenants(newFlowsOnly bool) (turns []tenantTurn) {
-	ch, lv := a.channel, &a.channel.levels[a.priority]
+	ch, ps := a.channel, &a.channel.priorities[a.priority]
 	if a.room == 0 && !ch.restricted() {
 		return nil
 	}
-	for t := range lv.flows.tenants {
+	for t := range ps.flows.tenants {
 		if ch.tenantRoom(t.name, a.priority, a.now) == 0 {
 			continue
 		}
 		next := tenantTurn{weight: ch.limits.Weight(t.name)}
 		for _, f := range t.flows {
-			if (f.skipped > 0 || (a.room > 0 && (!newFlowsOnly || lv.byFlow[f.Flow] == nil))) && a.allows(f) {
+			if (f.skipped > 0 || (a.room > 0 && (!newFlowsOnly || ps.byFlow[f.Flow] == nil))) && a.allows(f) {
 				next.flows = append(next.flows, f)
 			}
 		}
@@ -353,60 +353,60 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 	ch, left := p.channel, p.Limit
 	for i, got := range p.rangeResults(jobs) {
 		r := &p.Ranges[i]
-		lv, priority := &ch.levels[r.Priority], int(r.Priority)
+		ps, priority := &ch.priorities[r.Priority], int(r.Priority)
 		if left == 0 { // the statement did not get this far
-			lv.more = true
+			ps.more = true
 			continue
 		}
 		filled := got.jobs >= min(r.Limit, left)
 		left, anyFilled = left-got.jobs, anyFilled || filled
 		startable := filled
 		if r.Flow == nil {
-			lv.advanceWhole(got, filled, p.full, lockedAt)
+			ps.advanceWhole(got, filled, p.full, lockedAt)
 			// A claim that found nothing proves nothing, because the channel may be paused.
-			if p.full && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.Floor.IsZero() && r.Floor.Equal(lv.floor.at) {
-				lv.floor.at = lockedAt.Add(-floorMargin) // the claim has left no job above the floor
+			if p.full && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.Floor.IsZero() && r.Floor.Equal(ps.floor.at) {
+				ps.floor.at = lockedAt.Add(-floorMargin) // the claim has left no job above the floor
 			}
 		} else {
-			f := lv.flows.byName[*r.Flow]
+			f := ps.flows.byName[*r.Flow]
 			startable = filled && !ch.flowTarget(f.traits, f.Flow, priority, now).Restricted
-			lv.advanceFlow(f, got, filled)
+			ps.advanceFlow(f, got, filled)
 		}
 		if startable {
 			ch.backlog = max(ch.backlog, priority)
-		} else if !lv.filled && ch.backlog == priority {
+		} else if !ps.filled && ch.backlog == priority {
 			ch.backlog = 0
 		}
 	}
 	return anyFilled
 }
 
-func (lv *level) advanceWhole(got rangeResult, filled, full bool, lockedAt time.Time) {
-	lv.flows.stale, lv.skipped = lv.flows.stale || (filled && !lv.filled), 0
-	lv.filled, lv.more = filled, lv.more || filled
+func (ps *priorityState) advanceWhole(got rangeResult, filled, full bool, lockedAt time.Time) {
+	ps.flows.stale, ps.skipped = ps.flows.stale || (filled && !ps.filled), 0
+	ps.filled, ps.more = filled, ps.more || filled
 	if !filled {
-		lv.flows.sweep(math.MaxInt)
-		lv.newest = nil
-		if lv.waiting == 0 {
-			lv.credit = 0
+		ps.flows.sweep(math.MaxInt)
+		ps.newest = nil
+		if ps.waiting == 0 {
+			ps.credit = 0
 		}
 	}
 	switch {
 	case got.jobs == 0: // the channel may be paused
 	case !filled && !lockedAt.IsZero():
-		lv.mark, lv.markedAt = store.Mark{At: lockedAt.Add(-lookBack)}, lockedAt
-	case (filled && full) || got.last.After(lv.mark): // a full claim that was cut short may leave more before the old mark
-		lv.mark, lv.markedAt = got.last, lockedAt
+		ps.mark, ps.markedAt = store.Mark{At: lockedAt.Add(-lookBack)}, lockedAt
+	case (filled && full) || got.last.After(ps.mark): // a full claim that was cut short may leave more before the old mark
+		ps.mark, ps.markedAt = got.last, lockedAt
 	}
 }
 
-func (lv *level) advanceFlow(f *flow, got rangeResult, filled bool) {
+func (ps *priorityState) advanceFlow(f *flow, got rangeResult, filled bool) {
 	f.mark, f.skipped = got.last, 0
-	lv.flows.served(f, got.jobs, filled)
+	ps.flows.served(f, got.jobs, filled)
 	if !filled {
-		lv.flows.remove(f)
+		ps.flows.remove(f)
 	}
-	lv.filled, lv.more = lv.flows.len() > 0, true
+	ps.filled, ps.more = ps.flows.len() > 0, true
 }
 
 // addChecked adds the jobs that addClaimed held back, and returns the jobs to release.

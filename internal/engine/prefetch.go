@@ -193,7 +193,7 @@ func (cj *claimedJobs) allowance(ch *channelState, priority int, now time.Time) 
 	a.want = min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now)) * ch.perCall()
 	a.room = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
 	for p := priority; p <= high; p++ {
-		for _, q := range ch.levels[p].queues {
+		for _, q := range ch.priorities[p].queues {
 			target := ch.targetOf(q.front(), now)
 			n := target.provider.wholeCalls(q.len())
 			a.take(q.front().traits, target, n)
@@ -239,7 +239,7 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 		target, fits := ch.targetOf(j, now), !ch.stuck() && !j.stopped()
 		if ch.tenantRoom(j.Tenant, int(j.Priority), now) == 0 {
 			fits = false
-			ch.levels[j.Priority].flows.add(j.flow()) // so that the next claim skips it
+			ch.priorities[j.Priority].flows.add(j.flow()) // so that the next claim skips it
 		}
 		if target.Restricted && !j.stopped() {
 			if allowances[j.Priority] == nil {
@@ -258,7 +258,7 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 		ch.push(j)
 		if ch.restricted() && !target.Slow && !j.probe {
 			fast++
-			ch.levels[j.Priority].demand.note(fast, now)
+			ch.priorities[j.Priority].demand.note(fast, now)
 		}
 	}
 	if ch.restricted() {
@@ -326,7 +326,7 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 		}
 		for p := low; p <= high; p++ {
 			if ch.needsSurvey(p, now) {
-				at = soonest(now, at, ch.levels[p].flows.surveyAfter)
+				at = soonest(now, at, ch.priorities[p].flows.surveyAfter)
 			}
 		}
 	}
@@ -355,7 +355,7 @@ func (ch *channelState) tenantRoom(tenant string, priority int, now time.Time) i
 
 // hasLimitedTenant reports whether a priority has due jobs that their tenant's limits or a budget may delay.
 func (ch *channelState) hasLimitedTenant(priority int) bool {
-	for t := range ch.levels[priority].flows.tenants {
+	for t := range ch.priorities[priority].flows.tenants {
 		if limits := ch.limits.Of(t.name); limits != nil && limits.MayHold(ch.Channel) || ch.limits.Budgets(ch.Channel) != nil {
 			return true
 		}

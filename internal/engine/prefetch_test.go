@@ -71,7 +71,7 @@ func TestLargeConfiguredBatchAllowsConcurrentCallsOfASlowHook(t *testing.T) {
 	cj := newTestJobs(100, 8000, ChannelConfig{Channel: "A", Concurrency: 100})
 	ch, now := cj.channels[0], time.Now()
 	ch.hooks = store.HookResolve
-	ch.levels[low].hooks = hookState{calls: 1, unreserved: maxTargets, slow: true}
+	ch.priorities[low].hooks = hookState{calls: 1, unreserved: maxTargets, slow: true}
 	cj.fitBatch(now)
 	withUsers := &flow{DueFlow: store.DueFlow{Flow: store.Flow{Subqueue: store.HookResolve.Mark("")}}}
 	require.True(t, cj.allowance(ch, low, now).allowsHooks(withUsers))

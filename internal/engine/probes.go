@@ -54,7 +54,7 @@ func (ch *channelState) heldFlows(p *provider, now time.Time) map[store.Scope][]
 	}
 	held := make(map[store.Scope][]store.Candidate)
 	for priority := high; priority >= low; priority-- {
-		fs := &ch.levels[priority].flows
+		fs := &ch.priorities[priority].flows
 		add := func(scope store.Scope, f *flow) {
 			held[scope] = append(held[scope], store.Candidate{Flow: f.Flow, Mark: store.Mark{At: f.Newest}, Priority: int16(priority)})
 		}
@@ -88,7 +88,7 @@ func (cj *claimedJobs) probeDemand(ch *channelState, held map[store.Scope][]stor
 	affordable := ch.backlog == 0 || ch.sync.startsSinceProbe >= startsPerProbe || now.Sub(ch.sync.probedAt) >= maxProbeGap
 	for scope, flows := range held {
 		newHigh := slices.ContainsFunc(flows, func(f store.Candidate) bool {
-			return f.Priority == high && f.At.After(ch.levels[high].flows.byName[f.Flow].probed)
+			return f.Priority == high && f.At.After(ch.priorities[high].flows.byName[f.Flow].probed)
 		})
 		wanted := newHigh || (affordable && ch.fewProbes(flows[0].Priority))
 		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbe(ch, flows[0], now)}
@@ -127,7 +127,7 @@ func (c *claimer) startProbe(ctx context.Context, ch *channelState, p *provider,
 	c.e.jobs.mu.Lock()
 	p.breaker.Probed(given.Scope, time.Now())
 	for _, held := range flows {
-		ch.levels[held.Priority].flows.add(held.Flow).probed = held.At
+		ch.priorities[held.Priority].flows.add(held.Flow).probed = held.At
 	}
 	if given.Retry || len(p.displacing) >= maxRemembered { // their primaries may have ended since
 		clear(p.displacing)

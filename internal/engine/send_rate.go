@@ -213,7 +213,7 @@ func (cj *claimedJobs) providerStartsWanted(ch *channelState, p *provider, now t
 	defer cj.mu.Unlock()
 	want := store.Starts{Channel: ch.Channel, Provider: p.Name, Within: horizon}
 	for priority := low; priority <= high; priority++ {
-		for _, q := range ch.levels[priority].queues {
+		for _, q := range ch.priorities[priority].queues {
 			if ch.targetOf(q.front(), now).provider != p {
 				continue
 			}
@@ -252,10 +252,10 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	// While hanging calls fill the slots, no starts are reserved, and the claim must still look for a HIGH job.
 	ch.sendRate.reserveFirst = backlog > 0 && free+ch.turnover(free, now) > 0
 	within = horizon
-	if ch.top() == high || ch.levels[high].flows.len() > 0 {
+	if ch.top() == high || ch.priorities[high].flows.len() > 0 {
 		free = max(free, cj.freeSlotsFor(ch, high, now).high)
 	}
-	if ch.levels[high].waiting > reserved {
+	if ch.priorities[high].waiting > reserved {
 		within = maxWait
 	}
 	return min(chunk, min(jobs+backlog, free+ch.turnover(free, now))-reserved), within

@@ -66,10 +66,10 @@ type simHold struct {
 }
 
 type simChannel struct {
-	levels    [high + 1]simLevel
-	providers map[string]*simShared
-	resumable []*simJob
-	highInUse bool
+	priorities [high + 1]simLevel
+	providers  map[string]*simShared
+	resumable  []*simJob
+	highInUse  bool
 }
 
 // simShared is what workers share about one provider.
@@ -103,21 +103,21 @@ type simQueue struct {
 }
 
 func (q *simQueue) put(j *simJob) {
-	lv := &q.channels[j.Channel].levels[j.Priority]
-	if lv.byFlow == nil {
-		lv.byFlow = make(map[store.Flow]simIndex)
+	ps := &q.channels[j.Channel].priorities[j.Priority]
+	if ps.byFlow == nil {
+		ps.byFlow = make(map[store.Flow]simIndex)
 	}
-	if _, ok := lv.byFlow[j.flow()]; !ok {
-		lv.flows = append(lv.flows, j.flow())
+	if _, ok := ps.byFlow[j.flow()]; !ok {
+		ps.flows = append(ps.flows, j.flow())
 	}
-	lv.all, lv.byFlow[j.flow()] = lv.all.with(j), lv.byFlow[j.flow()].with(j)
+	ps.all, ps.byFlow[j.flow()] = ps.all.with(j), ps.byFlow[j.flow()].with(j)
 	j.pending, j.updatedAt = true, time.Now()
 }
 
 func (q *simQueue) take(j *simJob) {
-	lv := &q.channels[j.Channel].levels[j.Priority]
-	lv.all = lv.all.without(j)
-	lv.byFlow[j.flow()] = lv.byFlow[j.flow()].without(j)
+	ps := &q.channels[j.Channel].priorities[j.Priority]
+	ps.all = ps.all.without(j)
+	ps.byFlow[j.flow()] = ps.byFlow[j.flow()].without(j)
 	j.pending = false
 }
 
@@ -136,9 +136,9 @@ func (q *simQueue) ClaimWithLock(_ context.Context, _ *pgxpool.Pool, _ store.Cla
 			lock.Signals = append(lock.Signals, store.Signals{Channel: l.Channel, Held: c.held(), Resumable: len(c.resumable) > 0, HighInUse: c.highInUse})
 		}
 		for _, r := range l.Ranges {
-			index := c.levels[r.Priority].all
+			index := c.priorities[r.Priority].all
 			if r.Flow != nil {
-				index = c.levels[r.Priority].byFlow[*r.Flow]
+				index = c.priorities[r.Priority].byFlow[*r.Flow]
 			}
 			index = index[index.after(r.Low):].due()
 			for _, j := range slices.Clone(index[:min(len(index), r.Limit, left)]) {
@@ -216,12 +216,12 @@ func (q *simQueue) Record(_ context.Context, _ *pgxpool.Pool, b *store.Batch) ([
 }
 
 func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, priority int16, _ time.Time, _ *store.Flow) (found store.Survey, _ error) {
-	lv := &q.channels[channel].levels[priority]
-	if len(lv.all.due()) == 0 {
+	ps := &q.channels[channel].priorities[priority]
+	if len(ps.all.due()) == 0 {
 		return found, nil
 	}
-	for _, f := range lv.flows {
-		if due := lv.byFlow[f].due(); len(due) > 0 {
+	for _, f := range ps.flows {
+		if due := ps.byFlow[f].due(); len(due) > 0 {
 			found.Flows = append(found.Flows, store.DueFlow{Flow: f, Newest: due[len(due)-1].NextAttemptAt})
 		}
 	}
@@ -230,7 +230,7 @@ func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, pr
 
 func (q *simQueue) Candidates(_ context.Context, _ *pgxpool.Pool, channel string, ranges []store.Range) (found []store.Candidate, _ error) {
 	for _, r := range ranges {
-		due := q.channels[channel].levels[r.Priority].byFlow[*r.Flow].due()
+		due := q.channels[channel].priorities[r.Priority].byFlow[*r.Flow].due()
 		if len(due) > 2*r.Limit {
 			due = slices.Concat(due[:r.Limit], due[len(due)-r.Limit:])
 		}

@@ -70,7 +70,7 @@ func (cj *claimedJobs) fairShare(ch *channelState, priority int, now time.Time) 
 func (ch *channelState) slowRoom(priority, free int, now time.Time) int {
 	capacity, fast := len(ch.slots)+free, 0
 	for p := priority; p <= high; p++ {
-		fast += ch.levels[p].demand.value(now)
+		fast += ch.priorities[p].demand.value(now)
 	}
 	kept := min(fast, (capacity+1)/2, capacity-1)
 	if ch.overdraft.owed > 0 && priority < high && ch.backlog >= priority {
@@ -135,14 +135,14 @@ func (cj *claimedJobs) takeNext(now time.Time) (best *Job, direct bool) {
 
 // choose returns the job of one channel and priority that should start next, or nil if none may.
 func (cj *claimedJobs) choose(ch *channelState, priority int, now time.Time) (best *Job) {
-	if ch.levels[priority].waiting == 0 {
+	if ch.priorities[priority].waiting == 0 {
 		return nil
 	}
 	free, compared := cj.freeSlotsFor(ch, priority, now), 0
 	if free.high == 0 || (free.general == 0 && priority < high) {
 		return nil
 	}
-	for _, q := range ch.levels[priority].queues {
+	for _, q := range ch.priorities[priority].queues {
 		j := q.front()
 		target := ch.targetOf(j, now)
 		needsHighSlot := free.general == 0 || (target.Slow && ch.slowRoom(priority, free.general, now) <= 0)
@@ -188,7 +188,7 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 // runs up such a debt, so a single HIGH job never waits for it.
 func (cj *claimedJobs) shareWithLower(j *Job, now time.Time) *Job {
 	ch := j.channel
-	if ch.levels[j.Priority].credit >= 1 {
+	if ch.priorities[j.Priority].credit >= 1 {
 		for _, p := range ch.lower(int(j.Priority)) {
 			if lower := cj.choose(ch, p, now); lower != nil {
 				j = lower
@@ -197,13 +197,13 @@ func (cj *claimedJobs) shareWithLower(j *Job, now time.Time) *Job {
 		}
 	}
 	for p := int(j.Priority) + 1; p <= high; p++ {
-		ch.levels[p].credit = max(ch.levels[p].credit-1, -1)
+		ch.priorities[p].credit = max(ch.priorities[p].credit-1, -1)
 	}
-	lv, earned := &ch.levels[j.Priority], cj.lowShare/(1-cj.lowShare)
-	if lv.waiting > 1 || lv.filled {
-		lv.credit = min(lv.credit+earned, 1+earned+cj.lowShare*float64(lv.waiting))
+	ps, earned := &ch.priorities[j.Priority], cj.lowShare/(1-cj.lowShare)
+	if ps.waiting > 1 || ps.filled {
+		ps.credit = min(ps.credit+earned, 1+earned+cj.lowShare*float64(ps.waiting))
 	} else {
-		lv.credit = 0
+		ps.credit = 0
 	}
 	return j
 }
