@@ -121,8 +121,8 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 			channels = append(channels, rows[i].Name)
 		}
 	}
-	flows, err := diagnose.Reader{Store: c.store, Pool: pool, Tenant: c.tenant}.LongestBacklogs(ctx, channels, nil)
-	return diagnose.ReadyLag(flows, nil, lag), err
+	partitions, err := diagnose.Reader{Store: c.store, Pool: pool, Tenant: c.tenant}.LongestBacklogs(ctx, channels, nil)
+	return diagnose.ReadyLag(partitions, nil, lag), err
 }
 
 // OutcomesParams selects the time series returned by [Client.Outcomes]. The zero value selects the last three hours in

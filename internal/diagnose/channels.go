@@ -61,11 +61,11 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 	for i := range rows {
 		names[i] = rows[i].Name
 	}
-	flows, waits, err := r.Backlogs(ctx, names)
+	partitions, waits, err := r.Backlogs(ctx, names)
 	if err != nil {
 		return nil, nil, err
 	}
-	own := byChannel(flows)
+	own := byChannel(partitions)
 	for i, name := range names {
 		c := store.ChannelRow{Name: name, PausedAt: rows[i].PausedAt, PausedWith: rows[i].PausedWith}
 		for _, f := range own[name] {
@@ -99,16 +99,16 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 			names = append(names, c.Name)
 		}
 	}
-	var flows []store.Backlog
+	var partitions []store.Backlog
 	if withWaits {
-		flows, waits, err = r.Backlogs(ctx, names)
+		partitions, waits, err = r.Backlogs(ctx, names)
 	} else {
-		flows, err = r.LongestBacklogs(ctx, names, held)
+		partitions, err = r.LongestBacklogs(ctx, names, held)
 	}
 	if err != nil {
 		return nil, err
 	}
-	of := byChannel(flows)
+	of := byChannel(partitions)
 	for i := range channels {
 		if c := &channels[i]; slices.Contains(names, c.Name) {
 			c.Lag, c.ReadyLag = ReadyLag(of[c.Name], nil, c.Lag), ReadyLag(of[c.Name], held[c.Name], c.Lag)
@@ -131,67 +131,67 @@ func heldScopes(holds []store.HoldRow) map[string]map[store.Scope]bool {
 	return held
 }
 
-// Backlogs returns the flows that the reader may see. A flow that waits for its tenant's limits has no lag, and is
+// Backlogs returns the partitions that the reader may see. A partition that waits for its tenant's limits has no lag, and is
 // returned as a wait too.
 func (r Reader) Backlogs(ctx context.Context, channels []string) ([]store.Backlog, []tenant.Wait, error) {
-	flows, err := r.Store.Backlogs(ctx, r.Pool, channels, r.Tenant)
+	partitions, err := r.Store.Backlogs(ctx, r.Pool, channels, r.Tenant)
 	if err != nil {
 		return nil, nil, err
 	}
-	waits, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, flows)
-	return flows, waits, err
+	waits, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, partitions)
+	return partitions, waits, err
 }
 
-// LongestBacklogs is like Backlogs, but omits flows that cannot change a channel's ReadyLag, with or without its held scopes.
+// LongestBacklogs is like Backlogs, but omits partitions that cannot change a channel's ReadyLag, with or without its held scopes.
 // It reads the limits of only the tenants that it returns.
 func (r Reader) LongestBacklogs(ctx context.Context, channels []string, held map[string]map[store.Scope]bool) ([]store.Backlog, error) {
-	flows, err := r.Store.Backlogs(ctx, r.Pool, channels, r.Tenant)
+	partitions, err := r.Store.Backlogs(ctx, r.Pool, channels, r.Tenant)
 	if err != nil {
 		return nil, err
 	}
-	return longestFlows(flows, held, func(some []store.Backlog) error {
+	return longestPartitions(partitions, held, func(some []store.Backlog) error {
 		_, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, some)
 		return err
 	})
 }
 
-// firstFlows is how many flows longestFlows examines first.
-const firstFlows = 100
+// firstPartitions is how many partitions longestPartitions examines first.
+const firstPartitions = 100
 
-// longestFlows passes flows to lowerLag, longest wait first, until the rest have waited no longer than a ready flow of their channel.
-func longestFlows(rest []store.Backlog, held map[string]map[store.Scope]bool, lowerLag func([]store.Backlog) error) (flows []store.Backlog, err error) {
+// longestPartitions passes partitions to lowerLag, longest wait first, until the rest have waited no longer than a ready partition of their channel.
+func longestPartitions(rest []store.Backlog, held map[string]map[store.Scope]bool, lowerLag func([]store.Backlog) error) (partitions []store.Backlog, err error) {
 	slices.SortFunc(rest, func(a, b store.Backlog) int { return cmp.Compare(b.Lag, a.Lag) })
 	ready := map[string]time.Duration{}
 	for len(rest) > 0 {
-		n := min(len(rest), max(firstFlows, 2*len(flows)))
+		n := min(len(rest), max(firstPartitions, 2*len(partitions)))
 		if err := lowerLag(rest[:n]); err != nil {
 			return nil, err
 		}
 		for channel, own := range byChannel(rest[:n]) {
 			ready[channel] = max(ready[channel], ReadyLag(own, held[channel], math.MaxInt64))
 		}
-		flows = append(flows, rest[:n]...)
+		partitions = append(partitions, rest[:n]...)
 		rest = slices.DeleteFunc(rest[n:], func(f store.Backlog) bool { return f.Lag <= ready[f.Channel] && !f.Truncated })
 	}
-	return flows, nil
+	return partitions, nil
 }
 
-func byChannel(flows []store.Backlog) map[string][]store.Backlog {
+func byChannel(partitions []store.Backlog) map[string][]store.Backlog {
 	groups := map[string][]store.Backlog{}
-	for _, f := range flows {
+	for _, f := range partitions {
 		groups[f.Channel] = append(groups[f.Channel], f)
 	}
 	return groups
 }
 
-// ReadyLag returns the longest lag of the flows that are not held, or the channel's lag if some flows are unknown.
-func ReadyLag(flows []store.Backlog, held map[store.Scope]bool, channelLag time.Duration) (lag time.Duration) {
-	for _, f := range flows {
+// ReadyLag returns the longest lag of the partitions that are not held, or the channel's lag if some partitions are unknown.
+func ReadyLag(partitions []store.Backlog, held map[store.Scope]bool, channelLag time.Duration) (lag time.Duration) {
+	for _, f := range partitions {
 		if f.Truncated {
 			return channelLag
 		}
 		ready := true
-		for scope := range breaker.TraitsOfFlow(f.Flow).Scopes {
+		for scope := range breaker.TraitsOfPartition(f.Partition).Scopes {
 			ready = ready && !held[scope]
 		}
 		if ready {

@@ -29,7 +29,7 @@ func TestLagReadsOnlyTheLimitsOfTheLongestWaits(t *testing.T) {
 			var all []store.Backlog
 			held := map[store.Scope]bool{}
 			for i := 1; i <= tenants; i++ {
-				f := store.Backlog{Flow: store.Flow{Tenant: strconv.Itoa(i)}, Channel: "EMAIL", Lag: time.Duration(i) * time.Second}
+				f := store.Backlog{Partition: store.Partition{Tenant: strconv.Itoa(i)}, Channel: "EMAIL", Lag: time.Duration(i) * time.Second}
 				f.Truncated = c.truncated && i == 20
 				held[store.Scope{Kind: store.ScopeTenant, Tenant: f.Tenant}] = i > tenants-c.held
 				all = append(all, f)
@@ -46,12 +46,12 @@ func TestLagReadsOnlyTheLimitsOfTheLongestWaits(t *testing.T) {
 				}
 				return nil
 			}
-			flows, err := longestFlows(append([]store.Backlog{}, all...), map[string]map[store.Scope]bool{"EMAIL": held}, lower)
+			partitions, err := longestPartitions(append([]store.Backlog{}, all...), map[string]map[store.Scope]bool{"EMAIL": held}, lower)
 			require.NoError(t, err)
-			require.Len(t, flows, c.read)
+			require.Len(t, partitions, c.read)
 			require.NoError(t, lower(all))
 			for channel, want := range byChannel(all) {
-				got := byChannel(flows)[channel]
+				got := byChannel(partitions)[channel]
 				require.Equal(t, ReadyLag(want, nil, 24*time.Hour), ReadyLag(got, nil, 24*time.Hour))
 				require.Equal(t, ReadyLag(want, held, 24*time.Hour), ReadyLag(got, held, 24*time.Hour))
 			}

@@ -156,16 +156,16 @@ func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {
 		}
 	}
 	others := slices.DeleteFunc(servedChannels(s.Workers), func(name string) bool { return name == job.Channel })
-	flows, err := r.Store.Backlogs(ctx, r.Pool, append(others, job.Channel), &job.Tenant)
+	partitions, err := r.Store.Backlogs(ctx, r.Pool, append(others, job.Channel), &job.Tenant)
 	t = turn{at.Ahead, at.Ahead, at.Ahead > store.AheadCap}
-	for _, f := range flows {
+	for _, f := range partitions {
 		sameChannel, ahead := f.Channel == job.Channel, f.Due
 		switch {
 		case f.Priority < job.Priority:
 			continue
 		case sameChannel && f.Priority > job.Priority && f.Subqueue == "", sameChannel && f.Priority == job.Priority && f.Subqueue == at.Subqueue:
 			continue // Ahead has counted them
-		case f.Priority == job.Priority: // flows take turns
+		case f.Priority == job.Priority: // partitions take turns
 			ahead = min(ahead, at.Ahead)
 		}
 		t.inTenant, t.capped = t.inTenant+ahead, t.capped || ahead > store.AheadCap

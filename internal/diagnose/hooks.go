@@ -10,8 +10,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// maxHookFlows limits the flows that a health check searches for the failures of a hook.
-const maxHookFlows = 200
+// maxHookPartitions limits the partitions that a health check searches for the failures of a hook.
+const maxHookPartitions = 200
 
 // missingHook returns a hook that keeps all of a channel's running workers from sending a job that needs the given ones, or 0.
 func missingHook(need store.Hooks, channel string, workers []store.KnownWorker) (missing store.Hooks) {
@@ -119,18 +119,18 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 			names = append(names, channels[i].Name)
 		}
 	}
-	flows, err := r.Store.Backlogs(ctx, r.Pool, names, r.Tenant)
-	flows = slices.DeleteFunc(flows, func(f store.Backlog) bool {
+	partitions, err := r.Store.Backlogs(ctx, r.Pool, names, r.Tenant)
+	partitions = slices.DeleteFunc(partitions, func(f store.Backlog) bool {
 		missing := missingHook(f.Hooks(), f.Channel, workers)
 		if w := (hookWait{channel: f.Channel, hook: missing, missing: true}); missing != 0 && f.Lag > 0 && !slices.Contains(waits, w) {
 			waits = append(waits, w)
 		}
 		return f.Hooks() == 0 || missing != 0
 	})
-	if err != nil || len(flows) == 0 {
+	if err != nil || len(partitions) == 0 {
 		return waits, err
 	}
-	failed, err := r.Store.HookWaits(ctx, r.Pool, flows[:min(len(flows), maxHookFlows)])
+	failed, err := r.Store.HookWaits(ctx, r.Pool, partitions[:min(len(partitions), maxHookPartitions)])
 	for _, f := range failed {
 		w := hookWait{channel: f.Channel, hook: store.HookResolve, job: f.Job}
 		if f.WaitsFor == store.WaitsForTemplate {

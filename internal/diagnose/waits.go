@@ -23,7 +23,7 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]core.
 	if err != nil {
 		return nil, err
 	}
-	l := waitLoader{Reader: r, providers: map[flow][]string{}, delays: map[flow]tenant.Delay{}}
+	l := waitLoader{Reader: r, providers: map[partition][]string{}, delays: map[partition]tenant.Delay{}}
 	if err := l.loadShared(ctx, situations, ids); err != nil {
 		return nil, err
 	}
@@ -59,8 +59,8 @@ func (s *jobState) wait() core.Wait {
 	return w
 }
 
-// flow identifies the jobs that share a result. priority is set only for a delay.
-type flow struct {
+// partition identifies the jobs that share a result. priority is set only for a delay.
+type partition struct {
 	tenant, channel string
 	priority        int16
 }
@@ -73,8 +73,8 @@ type waitLoader struct {
 	primaries []store.Job                 // of the fallbacks that are due
 	requests  map[uuid.UUID]store.Request // of those fallbacks
 	limits    map[string]*store.TenantLimits
-	providers map[flow][]string
-	delays    map[flow]tenant.Delay
+	providers map[partition][]string
+	delays    map[partition]tenant.Delay
 	turns     int // how many applyRate has read
 }
 
@@ -156,7 +156,7 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 			s.Holds = append(s.Holds, *h)
 		}
 	}
-	key := flow{tenant: job.Tenant, channel: job.Channel}
+	key := partition{tenant: job.Tenant, channel: job.Channel}
 	if _, known := l.providers[key]; !known && slices.ContainsFunc(s.Holds, onSharedProvider) {
 		if l.providers[key], err = l.Store.TenantProviders(ctx, l.Pool, job.Tenant, job.Channel); err != nil {
 			return err
@@ -171,13 +171,13 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 	return err
 }
 
-func flowOf(owner string, job *store.Job) flow {
-	return flow{owner, job.Channel, job.Priority}
+func partitionOf(owner string, job *store.Job) partition {
+	return partition{owner, job.Channel, job.Priority}
 }
 
-// delay reads an owner's usage once for each flow. Only a job that may have a reservation in a full quota needs its own read.
+// delay reads an owner's usage once for each partition. Only a job that may have a reservation in a full quota needs its own read.
 func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.TenantLimits, job *store.Job) (d tenant.Delay, err error) {
-	key := flowOf(owner, job)
+	key := partitionOf(owner, job)
 	d, known := l.delays[key]
 	if !known {
 		unreserved := store.Job{Channel: job.Channel, Priority: job.Priority}
@@ -193,11 +193,11 @@ func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.Tena
 	return d, nil
 }
 
-// maxTurns limits the jobs of a list whose positions are read, because each read counts up to store.AheadCap jobs of each flow.
+// maxTurns limits the jobs of a list whose positions are read, because each read counts up to store.AheadCap jobs of each partition.
 const maxTurns = 10
 
 // applyRate checks whether the jobs ahead use up the tenant's rate, unless the job has another reason to wait. If they do,
-// the later jobs of its flow wait too.
+// the later jobs of its partition wait too.
 func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 	job := &s.Job
 	if s.limits.Rate <= 0 || l.turns == maxTurns || CauseCode(s.wait().Code) != CauseNext {
@@ -215,7 +215,7 @@ func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 	if s.delay, err = tenant.JobDelay(ctx, l.Store, l.Pool, &s.limits, job, t.inTenant); err != nil {
 		return err
 	}
-	key := flowOf(job.Tenant, job)
+	key := partitionOf(job.Tenant, job)
 	shared := l.delays[key]
 	shared.RateUntil = s.delay.RateUntil
 	l.delays[key] = shared

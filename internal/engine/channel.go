@@ -66,29 +66,29 @@ type channelState struct {
 
 // priorityState is the jobs of one channel and priority.
 type priorityState struct {
-	queues  []*flowQueue // in round-robin order
-	byFlow  map[store.Flow]*flowQueue
-	waiting int
-	credit  float64 // starts owed to lower priorities; see Config.LowShare
-	demand  peak    // slots wanted by jobs that are not slow
+	queues      []*partitionQueue // in round-robin order
+	byPartition map[store.Partition]*partitionQueue
+	waiting     int
+	credit      float64 // starts owed to lower priorities; see Config.LowShare
+	demand      peak    // slots wanted by jobs that are not slow
 
-	more     bool // the queue may have due jobs
-	filled   bool // the last claim reached its limit
-	skipped  int  // like flow.skipped
-	mark     store.Mark
-	markedAt time.Time // by the database's clock
-	floor    floor
-	flows    flows
-	hooks    hookState
+	more       bool // the queue may have due jobs
+	filled     bool // the last claim reached its limit
+	skipped    int  // like partition.skipped
+	mark       store.Mark
+	markedAt   time.Time // by the database's clock
+	floor      floor
+	partitions partitions
+	hooks      hookState
 
 	newest     []store.Range // see findNewest
 	tookNewest bool
 }
 
-// flowQueue is the waiting jobs of one flow.
-type flowQueue struct {
+// partitionQueue is the waiting jobs of one partition.
+type partitionQueue struct {
 	fifo
-	flow store.Flow
+	partition store.Partition
 }
 
 // probeSubqueue keeps probes from waiting behind other jobs. No stored subqueue has this name.
@@ -119,7 +119,7 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 	}
 	ch.addProviders(cfg)
 	for p := low; p <= high; p++ {
-		ch.priorities[p] = priorityState{byFlow: make(map[store.Flow]*flowQueue), more: true}
+		ch.priorities[p] = priorityState{byPartition: make(map[store.Partition]*partitionQueue), more: true}
 	}
 	return ch
 }
@@ -131,7 +131,7 @@ func (ch *channelState) stuck() bool { return ch.abandoned >= 4*ch.share.maxRunn
 // wake notes that any priority may have new due jobs.
 func (ch *channelState) wake() {
 	for p := low; p <= high; p++ {
-		ch.priorities[p].more, ch.priorities[p].flows.stale = true, true
+		ch.priorities[p].more, ch.priorities[p].partitions.stale = true, true
 	}
 }
 
@@ -140,7 +140,7 @@ func (ch *channelState) mayHaveDue() bool {
 	return ch.priorities[low].mayHaveDue() || ch.priorities[normal].mayHaveDue() || ch.priorities[high].mayHaveDue()
 }
 
-func (ps *priorityState) mayHaveDue() bool { return ps.more || ps.flows.len() > 0 }
+func (ps *priorityState) mayHaveDue() bool { return ps.more || ps.partitions.len() > 0 }
 
 func (ch *channelState) attach(j *Job) {
 	load := ch.tenants[j.Tenant]
@@ -163,30 +163,30 @@ func (ch *channelState) detach(j *Job) {
 	}
 }
 
-// push puts j behind the waiting jobs of its flow.
+// push puts j behind the waiting jobs of its partition.
 func (ch *channelState) push(j *Job) {
-	ps, flow := &ch.priorities[j.Priority], j.flow()
+	ps, partition := &ch.priorities[j.Priority], j.partition()
 	if j.probe || j.newest {
-		flow.Subqueue = probeSubqueue
+		partition.Subqueue = probeSubqueue
 	}
 	if j.Packed {
-		flow.Subqueue = j.packed.subqueue(flow.Subqueue)
+		partition.Subqueue = j.packed.subqueue(partition.Subqueue)
 	}
-	q := ps.byFlow[flow]
+	q := ps.byPartition[partition]
 	if q == nil {
-		q = &flowQueue{flow: flow}
+		q = &partitionQueue{partition: partition}
 		at := len(ps.queues)
 		if at > 0 && ps.queues[0].front().load.weight > j.load.weight {
 			at = 0 // it could otherwise be released before the heavier tenant's turn ends
 		}
-		ps.byFlow[flow], ps.queues = q, slices.Insert(ps.queues, at, q)
+		ps.byPartition[partition], ps.queues = q, slices.Insert(ps.queues, at, q)
 	}
 	q.push(j)
 	j.state, j.queue = waiting, q
 	ch.countWaiting(j, 1)
 }
 
-// take removes a waiting job, and moves its flow to the end of the round if its turn is over.
+// take removes a waiting job, and moves its partition to the end of the round if its turn is over.
 func (ch *channelState) take(j *Job) {
 	ps, q := &ch.priorities[j.Priority], j.queue
 	q.remove(j)
@@ -197,7 +197,7 @@ func (ch *channelState) take(j *Job) {
 	}
 	if q.len() == 0 {
 		ps.queues = slices.Delete(ps.queues, len(ps.queues)-1, len(ps.queues))
-		delete(ps.byFlow, q.flow)
+		delete(ps.byPartition, q.partition)
 	}
 }
 
@@ -207,7 +207,7 @@ func (ch *channelState) countWaiting(j *Job, n int) {
 	j.load.waiting[j.Priority] += n
 }
 
-// takeWhile removes jobs from the front of each flow while they match, highest priority first.
+// takeWhile removes jobs from the front of each partition while they match, highest priority first.
 func (ch *channelState) takeWhile(match func(*Job) bool) (jobs []*Job) {
 	for p := high; p >= low; p-- {
 		for _, q := range slices.Clone(ch.priorities[p].queues) {

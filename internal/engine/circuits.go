@@ -221,12 +221,12 @@ func (c *claimer) syncHolds(ctx context.Context, ch *channelState) error {
 func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provider, held bool) error {
 	cj, sent := c.e.jobs, time.Now()
 	cj.mu.Lock()
-	heldFlows := ch.heldFlows(p, sent)
-	changes, needed := p.breaker.Changes(cj.probeDemand(ch, heldFlows, sent), sent)
+	heldPartitions := ch.heldPartitions(p, sent)
+	changes, needed := p.breaker.Changes(cj.probeDemand(ch, heldPartitions, sent), sent)
 	changes.Provider = p.Name
 	ch.markFailedOver(p, changes.Opened, sent)
 	ch.markFailedOver(p, changes.Renewed, sent)
-	changes.Opened = ch.withBoundTenants(p, changes, heldFlows, sent)
+	changes.Opened = ch.withBoundTenants(p, changes, heldPartitions, sent)
 	cj.mu.Unlock()
 	if !needed && !held {
 		return nil
@@ -241,7 +241,7 @@ func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provide
 	cj.mu.Unlock()
 	c.e.logCircuitEvents(ch, p, events)
 	for _, g := range grants {
-		if err := c.startProbe(ctx, ch, p, g, heldFlows[g.Scope]); err != nil {
+		if err := c.startProbe(ctx, ch, p, g, heldPartitions[g.Scope]); err != nil {
 			return err
 		}
 	}

@@ -186,7 +186,7 @@ func (cj *claimedJobs) drop(j *Job) {
 	cj.mu.Unlock()
 }
 
-// removeRecorded forgets jobs whose outcomes are written. A job that is due again at once rewinds its flow.
+// removeRecorded forgets jobs whose outcomes are written. A job that is due again at once rewinds its partition.
 func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 	cj.mu.Lock()
 	for i := range jobs {

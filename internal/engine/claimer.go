@@ -47,7 +47,7 @@ type claimer struct {
 type queue interface {
 	ClaimWithLock(ctx context.Context, pool *pgxpool.Pool, by store.Claimant, channels ...store.Lane) ([]store.Claimed, store.ClaimLock, error)
 	Record(ctx context.Context, pool *pgxpool.Pool, batch *store.Batch) ([]uuid.UUID, error)
-	Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *store.Flow) (store.Survey, error)
+	Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *store.Partition) (store.Survey, error)
 	Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []store.Range) ([]store.Candidate, error)
 	SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c store.HoldChanges) ([]store.Hold, []store.ProbeGrant, error)
 	ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []store.Success) (int, error)
@@ -225,7 +225,7 @@ func (c *claimer) survey(ctx context.Context, s survey) error {
 	found, err := c.queue.Survey(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.floor, s.from)
 	if err != nil {
 		found = store.Survey{} // claim in order of due time, rather than let a survey that always times out stop all claims
-	} else if len(found.Flows) > 0 && c.e.jobs.restricted(s.channel) {
+	} else if len(found.Partitions) > 0 && c.e.jobs.restricted(s.channel) {
 		c.succeeded() // there may be nothing to claim for a long time
 	}
 	if !s.floor.IsZero() {

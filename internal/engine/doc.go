@@ -18,15 +18,15 @@
 //	engine.go        configuration, goroutines and shutdown
 //	job.go           a claimed job, and the result of an attempt
 //	claimed_jobs.go  all claimed jobs, and their changes of state
-//	channel.go       one channel's waiting jobs, by priority and flow
+//	channel.go       one channel's waiting jobs, by priority and partition
 //
 // Claiming:
 //
 //	claimer.go       the loop that claims due jobs
-//	flows.go         which flows (a tenant's jobs in one subqueue) have due jobs
+//	partitions.go         which partitions (a tenant's jobs in one subqueue) have due jobs
 //	floors.go        where claims start while an old snapshot keeps dead index entries
 //	prefetch.go      how many jobs a channel may hold, and which to release
-//	plan.go          how one claim is divided among priorities, tenants and flows
+//	plan.go          how one claim is divided among priorities, tenants and partitions
 //	handoff.go       jobs that a client in this process inserts as already claimed
 //
 // Starting:
@@ -38,7 +38,7 @@
 //	probes.go        choosing the jobs that test open circuits
 //	starter.go       the loop that makes the database calls before a start
 //	gate.go          the pre-send checks
-//	hooks.go         the Resolve hook, and flows that wait for a hook
+//	hooks.go         the Resolve hook, and partitions that wait for a hook
 //	payloads.go      loading of packed payloads, their memory budget and their cache
 //	prepare.go       the Prepare hook
 //	admission.go     recipient and category limits
@@ -68,7 +68,7 @@
 // behavior. Each round of the claimer has these steps:
 //
 //   - Tick (prefetch.go): Notes slow calls, and releases jobs that have waited too long for a slot.
-//   - Scan (flows.go): Lists the partitions with due jobs. It runs only while there is a backlog or a restriction.
+//   - Scan (partitions.go): Lists the partitions with due jobs. It runs only while there is a backlog or a restriction.
 //   - Sync (circuits.go, probes.go): Shares open circuits with other workers through the table holds, and chooses probes.
 //   - Plan (plan.go): Divides the worker's free capacity among channels, priorities, tenants and partitions.
 //   - Start (slots.go): Gives free slots to waiting jobs.

@@ -128,7 +128,7 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 	for _, j := range jobs {
 		ps := &ch.priorities[j.Priority]
 		extra := &ps.skipped
-		if f := ps.flows.byName[j.storedFlow()]; f != nil && ch.byFlow(int(j.Priority)) {
+		if f := ps.partitions.byName[j.storedPartition()]; f != nil && ch.byPartition(int(j.Priority)) {
 			extra = &f.skipped
 		}
 		c := counts[extra]

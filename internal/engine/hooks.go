@@ -10,7 +10,7 @@ import (
 )
 
 // A claim's jobs with a user go to the Resolve hook on a goroutine of their own, pass the gate there, and then join the waiting
-// jobs. They are stored in flows of their own, which claims skip while a hook is missing, busy or failing.
+// jobs. They are stored in partitions of their own, which claims skip while a hook is missing, busy or failing.
 
 const (
 	maxTargets = 1000 // of one call
@@ -19,7 +19,7 @@ const (
 	// quickHook is how long jobs at the hook keep their room in the batch. That keeps lower priorities from taking it, but a
 	// slow hook must not keep it from other jobs.
 	quickHook = 50 * time.Millisecond
-	// Each job that a hook stops pauses its flow, so that a backlog does not spin. A failed call pauses all flows with users.
+	// Each job that a hook stops pauses its partition, so that a backlog does not spin. A failed call pauses all partitions with users.
 	pausePerFailure = 10 * time.Millisecond
 	maxHookPause    = time.Second
 )
@@ -60,7 +60,7 @@ func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time
 }
 
 // allowsHooks also limits the jobs at a slow hook, because they all need room when it returns.
-func (a *allowance) allowsHooks(f *flow) bool {
+func (a *allowance) allowsHooks(f *partition) bool {
 	need, ch := f.Hooks(), a.channel
 	return ch.hooksReady(need, a.priority, a.now) &&
 		(!need.Has(store.HookResolve) || 2*ch.priorities[a.priority].hooks.unreserved <= min(a.want, ch.share.maxClaimed))
@@ -93,16 +93,16 @@ func (ch *channelState) noteFailure(j *Job, now time.Time) {
 	}
 	if j.resolution != nil && j.resolution.CallFailed {
 		ps.hooks.resolveAt = extend(ps.hooks.resolveAt)
-	} else if f := ps.flows.byName[j.storedFlow()]; f != nil && f.Hooks() != 0 {
+	} else if f := ps.partitions.byName[j.storedPartition()]; f != nil && f.Hooks() != 0 {
 		f.pausedUntil = extend(f.pausedUntil)
 	}
 }
 
 func (j *Job) isUnresolved() bool { return j.unresolved }
 
-// markHooks moves j to the flow for its hooks, if it was stored elsewhere.
+// markHooks moves j to the partition for its hooks, if it was stored elsewhere.
 func (j *Job) markHooks() {
-	if need := j.Hooks(); need != 0 && j.flow().Hooks() != need {
+	if need := j.Hooks(); need != 0 && j.partition().Hooks() != need {
 		scope, _ := store.SplitScope(j.scope())
 		j.moveTo = j.routing().Subqueue(need.Mark(scope))
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-func TestOnlyAFailedHookCallPausesOtherFlows(t *testing.T) {
+func TestOnlyAFailedHookCallPausesOtherPartitions(t *testing.T) {
 	t.Parallel()
 	const both = store.HookResolve | store.HookPrepare
 	now := time.Now()
@@ -26,8 +26,8 @@ func TestOnlyAFailedHookCallPausesOtherFlows(t *testing.T) {
 			Claimed: &store.Claimed{Tenant: "acme", Subqueue: both.Mark(""), Priority: high},
 			verdict: gate.Verdict{Action: gate.Wait, Reason: c.reason}, resolution: &gate.Resolution{CallFailed: c.callFailed},
 		}
-		ch, own := &channelState{hooks: both}, &flow{DueFlow: store.DueFlow{Flow: j.storedFlow()}}
-		ch.priorities[high].flows.byName = map[store.Flow]*flow{own.Flow: own}
+		ch, own := &channelState{hooks: both}, &partition{DuePartition: store.DuePartition{Partition: j.storedPartition()}}
+		ch.priorities[high].partitions.byName = map[store.Partition]*partition{own.Partition: own}
 		ch.noteFailure(j, now)
 		require.Equal(t, !c.callFailed, ch.hooksReady(both, high, now), name)
 		require.Equal(t, !c.callFailed, own.pausedUntil.After(now), name)

@@ -31,13 +31,13 @@ type Job struct {
 	expiresAfter time.Duration // measured from leaseFrom; see store.Renewed
 
 	state            jobState
-	queue            *flowQueue // while it waits
-	slot             int        // index in channel.slots
+	queue            *partitionQueue // while it waits
+	slot             int             // index in channel.slots
 	slotAt           time.Time
 	slow             bool      // its call is slow, or expected to be
 	probe            bool      // it may pass open circuits
 	grant            *grant    // of a probe, until its call gives evidence
-	newest           bool      // it was claimed from the end of its flow
+	newest           bool      // it was claimed from the end of its partition
 	moveTo           string    // its new subqueue, if it returns to the queue
 	startStored      bool      // started_at and the provider are written
 	admittedAt       time.Time // rate limit slot; zero if not admitted or reusing an earlier attempt's
@@ -111,11 +111,13 @@ func (j *Job) ExpiresAt() (at time.Time) {
 	return at
 }
 
-// storedFlow is the flow that j was claimed from, and flow the one that it belongs in.
-func (j *Job) storedFlow() store.Flow { return store.Flow{Tenant: j.Tenant, Subqueue: j.Subqueue} }
+// storedPartition is the partition that j was claimed from, and partition the one that it belongs in.
+func (j *Job) storedPartition() store.Partition {
+	return store.Partition{Tenant: j.Tenant, Subqueue: j.Subqueue}
+}
 
-func (j *Job) flow() store.Flow {
-	return store.Flow{Tenant: j.Tenant, Subqueue: cmp.Or(j.moveTo, j.Subqueue)}
+func (j *Job) partition() store.Partition {
+	return store.Partition{Tenant: j.Tenant, Subqueue: cmp.Or(j.moveTo, j.Subqueue)}
 }
 
 func (j *Job) mark() store.Mark { return store.Mark{At: j.NextAttemptAt, ID: j.ID} }

@@ -70,8 +70,8 @@ func (cj *claimedJobs) planChannel(p *channelPlan, limit int, now time.Time) {
 	cj.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance { return cj.allowance(ch, priority, now) })
 }
 
-// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by flow: if those flows
-// run short, the room belongs to that priority's other flows.
+// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those partitions
+// run short, the room belongs to that priority's other partitions.
 func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
 	ch, worthwhile := p.channel, false
 	for _, priority := range priorities {
@@ -84,8 +84,8 @@ func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit in
 		if a.room > 0 && !worthwhile && p.addNewest(ps) {
 			return
 		}
-		if ch.byFlow(priority) {
-			if p.addFlows(a, limit, forHighSlot) {
+		if ch.byPartition(priority) {
+			if p.addPartitions(a, limit, forHighSlot) {
 				worthwhile = true
 				break
 			}
@@ -149,24 +149,24 @@ func (p *channelPlan) add(r store.Range) {
 
 // tenantTurn is a tenant that may be claimed for.
 type tenantTurn struct {
-	flows         []*flow
+	partitions    []*partition
 	load          tenantLoad
 	weight, quota int
 }
 
-// addFlows shares the room among the next tenants of the round. It lists more tenants than fit, because other workers
+// addPartitions shares the room among the next tenants of the round. It lists more tenants than fit, because other workers
 // may have drained some; the statement stops when it has enough.
-func (p *channelPlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (added bool) {
-	turns, extra := a.nextTenants(newFlowsOnly), 0
+func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly bool) (added bool) {
+	turns, extra := a.nextTenants(newPartitionsOnly), 0
 	a.setQuotas(turns)
 	for _, t := range turns {
 		quota := t.quota
-		for i, f := range t.flows {
+		for i, f := range t.partitions {
 			target := a.target(f)
-			n := a.take(f.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(t.flows)-i)))
+			n := a.take(f.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(t.partitions)-i)))
 			quota = max(quota-n, 0)
 			if n+f.skipped > 0 {
-				p.add(store.Range{Priority: int16(a.priority), Flow: &f.Flow, Low: f.mark, Limit: n + 2*f.skipped})
+				p.add(store.Range{Priority: int16(a.priority), Partition: &f.Partition, Low: f.mark, Limit: n + 2*f.skipped})
 				added, extra = true, extra+2*f.skipped
 			}
 		}
@@ -177,24 +177,24 @@ func (p *channelPlan) addFlows(a *allowance, limit int, newFlowsOnly bool) (adde
 	return added
 }
 
-// nextTenants returns the next tenants of the round whose flows may start a job. With equal weights, the least busy
+// nextTenants returns the next tenants of the round whose partitions may start a job. With equal weights, the least busy
 // come first.
-func (a *allowance) nextTenants(newFlowsOnly bool) (turns []tenantTurn) {
+func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 	ch, ps := a.channel, &a.channel.priorities[a.priority]
 	if a.room == 0 && !ch.restricted() {
 		return nil
 	}
-	for t := range ps.flows.tenants {
+	for t := range ps.partitions.tenants {
 		if ch.tenantRoom(t.name, a.priority, a.now) == 0 {
 			continue
 		}
 		next := tenantTurn{weight: ch.limits.Weight(t.name)}
-		for _, f := range t.flows {
-			if (f.skipped > 0 || (a.room > 0 && (!newFlowsOnly || ps.byFlow[f.Flow] == nil))) && a.allows(f) {
-				next.flows = append(next.flows, f)
+		for _, f := range t.partitions {
+			if (f.skipped > 0 || (a.room > 0 && (!newPartitionsOnly || ps.byPartition[f.Partition] == nil))) && a.allows(f) {
+				next.partitions = append(next.partitions, f)
 			}
 		}
-		if len(next.flows) == 0 {
+		if len(next.partitions) == 0 {
 			continue
 		}
 		if load := ch.tenants[t.name]; load != nil {
@@ -213,11 +213,11 @@ func (a *allowance) nextTenants(newFlowsOnly bool) (turns []tenantTurn) {
 	return turns
 }
 
-func (a *allowance) target(f *flow) providerTarget {
-	return a.channel.flowTarget(f.traits, f.Flow, a.priority, a.now)
+func (a *allowance) target(f *partition) providerTarget {
+	return a.channel.partitionTarget(f.traits, f.Partition, a.priority, a.now)
 }
 
-func (a *allowance) allows(f *flow) bool {
+func (a *allowance) allows(f *partition) bool {
 	target := a.target(f)
 	if a.now.Before(f.pausedUntil) || (target.Slow && a.slow <= 0) || !a.allowsHooks(f) {
 		return false
@@ -243,7 +243,7 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 	}
 	for i := range turns {
 		t := &turns[i]
-		tenant, quota := t.flows[0].tenant, ceilDiv(total*t.weight, weights)-t.load.waiting[a.priority]
+		tenant, quota := t.partitions[0].tenant, ceilDiv(total*t.weight, weights)-t.load.waiting[a.priority]
 		if byWeight {
 			if tenant.credit <= 0 {
 				tenant.credit = ceilDiv(a.room, weights) * t.weight
@@ -282,7 +282,7 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 			filled = p.advance(own, lock.At, now) || filled
 		}
 		if p.channel.perCall() > 1 {
-			p.sortByFlow(own)
+			p.sortByPartition(own)
 		}
 		if overlaps(plans, jobs) { // addChecked adds them
 			p.channel.checking = own
@@ -304,17 +304,17 @@ func (cj *claimedJobs) claimFailed(plans []channelPlan) {
 	}
 }
 
-// sortByFlow puts jobs in the order of the plan's flows. A claim that is sized for one batch can return several flows, of
+// sortByPartition puts jobs in the order of the plan's partitions. A claim that is sized for one batch can return several partitions, of
 // which only the first may get a call.
-func (p *channelPlan) sortByFlow(jobs []*Job) {
-	positions := make(map[store.Flow]int)
+func (p *channelPlan) sortByPartition(jobs []*Job) {
+	positions := make(map[store.Partition]int)
 	for i, r := range p.Ranges {
-		if r.Flow != nil {
-			positions[*r.Flow] = i
+		if r.Partition != nil {
+			positions[*r.Partition] = i
 		}
 	}
 	slices.SortStableFunc(jobs, func(x, y *Job) int {
-		return cmp.Or(cmp.Compare(y.Priority, x.Priority), positions[x.storedFlow()]-positions[y.storedFlow()])
+		return cmp.Or(cmp.Compare(y.Priority, x.Priority), positions[x.storedPartition()]-positions[y.storedPartition()])
 	})
 }
 
@@ -328,18 +328,18 @@ type rangeResult struct {
 func (p *channelPlan) rangeResults(jobs []*Job) []rangeResult {
 	results := make([]rangeResult, len(p.Ranges))
 	var whole [high + 1]*rangeResult
-	byFlow := make(map[store.Flow]*rangeResult) // a plan has flows of one priority only
+	byPartition := make(map[store.Partition]*rangeResult) // a plan has partitions of one priority only
 	for i, r := range p.Ranges {
-		if r.Flow == nil {
+		if r.Partition == nil {
 			whole[r.Priority] = &results[i]
 		} else {
-			byFlow[*r.Flow] = &results[i]
+			byPartition[*r.Partition] = &results[i]
 		}
 	}
 	for _, j := range jobs {
 		got := whole[j.Priority]
 		if got == nil {
-			got = byFlow[j.storedFlow()]
+			got = byPartition[j.storedPartition()]
 		}
 		if got != nil { // nil only if the queue row was edited to disagree with its notification
 			got.jobs, got.last = got.jobs+1, j.mark()
@@ -348,7 +348,7 @@ func (p *channelPlan) rangeResults(jobs []*Job) []rangeResult {
 	return results
 }
 
-// advance moves the marks and drops the flows that have run out.
+// advance moves the marks and drops the partitions that have run out.
 func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled bool) {
 	ch, left := p.channel, p.Limit
 	for i, got := range p.rangeResults(jobs) {
@@ -361,16 +361,16 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 		filled := got.jobs >= min(r.Limit, left)
 		left, anyFilled = left-got.jobs, anyFilled || filled
 		startable := filled
-		if r.Flow == nil {
+		if r.Partition == nil {
 			ps.advanceWhole(got, filled, p.full, lockedAt)
 			// A claim that found nothing proves nothing, because the channel may be paused.
 			if p.full && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.Floor.IsZero() && r.Floor.Equal(ps.floor.at) {
 				ps.floor.at = lockedAt.Add(-floorMargin) // the claim has left no job above the floor
 			}
 		} else {
-			f := ps.flows.byName[*r.Flow]
-			startable = filled && !ch.flowTarget(f.traits, f.Flow, priority, now).Restricted
-			ps.advanceFlow(f, got, filled)
+			f := ps.partitions.byName[*r.Partition]
+			startable = filled && !ch.partitionTarget(f.traits, f.Partition, priority, now).Restricted
+			ps.advancePartition(f, got, filled)
 		}
 		if startable {
 			ch.backlog = max(ch.backlog, priority)
@@ -382,10 +382,10 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 }
 
 func (ps *priorityState) advanceWhole(got rangeResult, filled, full bool, lockedAt time.Time) {
-	ps.flows.stale, ps.skipped = ps.flows.stale || (filled && !ps.filled), 0
+	ps.partitions.stale, ps.skipped = ps.partitions.stale || (filled && !ps.filled), 0
 	ps.filled, ps.more = filled, ps.more || filled
 	if !filled {
-		ps.flows.sweep(math.MaxInt)
+		ps.partitions.sweep(math.MaxInt)
 		ps.newest = nil
 		if ps.waiting == 0 {
 			ps.credit = 0
@@ -400,13 +400,13 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, full bool, locked
 	}
 }
 
-func (ps *priorityState) advanceFlow(f *flow, got rangeResult, filled bool) {
+func (ps *priorityState) advancePartition(f *partition, got rangeResult, filled bool) {
 	f.mark, f.skipped = got.last, 0
-	ps.flows.served(f, got.jobs, filled)
+	ps.partitions.served(f, got.jobs, filled)
 	if !filled {
-		ps.flows.remove(f)
+		ps.partitions.remove(f)
 	}
-	ps.filled, ps.more = ps.flows.len() > 0, true
+	ps.filled, ps.more = ps.partitions.len() > 0, true
 }
 
 // addChecked adds the jobs that addClaimed held back, and returns the jobs to release.

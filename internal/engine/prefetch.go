@@ -239,7 +239,7 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 		target, fits := ch.targetOf(j, now), !ch.stuck() && !j.stopped()
 		if ch.tenantRoom(j.Tenant, int(j.Priority), now) == 0 {
 			fits = false
-			ch.priorities[j.Priority].flows.add(j.flow()) // so that the next claim skips it
+			ch.priorities[j.Priority].partitions.add(j.partition()) // so that the next claim skips it
 		}
 		if target.Restricted && !j.stopped() {
 			if allowances[j.Priority] == nil {
@@ -326,7 +326,7 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 		}
 		for p := low; p <= high; p++ {
 			if ch.needsSurvey(p, now) {
-				at = soonest(now, at, ch.priorities[p].flows.surveyAfter)
+				at = soonest(now, at, ch.priorities[p].partitions.surveyAfter)
 			}
 		}
 	}
@@ -355,7 +355,7 @@ func (ch *channelState) tenantRoom(tenant string, priority int, now time.Time) i
 
 // hasLimitedTenant reports whether a priority has due jobs that their tenant's limits or a budget may delay.
 func (ch *channelState) hasLimitedTenant(priority int) bool {
-	for t := range ch.priorities[priority].flows.tenants {
+	for t := range ch.priorities[priority].partitions.tenants {
 		if limits := ch.limits.Of(t.name); limits != nil && limits.MayHold(ch.Channel) || ch.limits.Budgets(ch.Channel) != nil {
 			return true
 		}

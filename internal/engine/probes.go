@@ -16,10 +16,10 @@ import (
 // own, the worker keeps the grant and chooses again.
 
 const (
-	// A probe is chosen among the jobs at both ends of the best flows and of some random ones.
-	probeBestFlows   = 6
-	probeRandomFlows = 2
-	probeCandidates  = 50
+	// A probe is chosen among the jobs at both ends of the best partitions and of some random ones.
+	probeBestPartitions   = 6
+	probeRandomPartitions = 2
+	probeCandidates       = 50
 	// Next to a healthy backlog, a probe needs so many other starts, or so much time, since the last.
 	startsPerProbe = 8
 	maxProbeGap    = 8 * time.Second
@@ -34,7 +34,7 @@ type grant struct {
 	store.ProbeGrant
 	provider *provider
 	chosen   map[uuid.UUID]bool // a job that returns to its place is not chosen again
-	searches map[store.Flow]int
+	searches map[store.Partition]int
 	stopped  int // jobs of the last claim that could not probe
 }
 
@@ -46,28 +46,28 @@ type probe struct {
 	displace bool // the job may be a fallback whose call cancels its primary
 }
 
-// heldFlows lists the flows with due jobs that no provider takes, highest priority first. They are grouped by the
+// heldPartitions lists the partitions with due jobs that no provider takes, highest priority first. They are grouped by the
 // circuit of p that holds them.
-func (ch *channelState) heldFlows(p *provider, now time.Time) map[store.Scope][]store.Candidate {
+func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Scope][]store.Candidate {
 	if !p.breaker.Restricted() {
 		return nil
 	}
 	held := make(map[store.Scope][]store.Candidate)
 	for priority := high; priority >= low; priority-- {
-		fs := &ch.priorities[priority].flows
-		add := func(scope store.Scope, f *flow) {
-			held[scope] = append(held[scope], store.Candidate{Flow: f.Flow, Mark: store.Mark{At: f.Newest}, Priority: int16(priority)})
+		set := &ch.priorities[priority].partitions
+		add := func(scope store.Scope, f *partition) {
+			held[scope] = append(held[scope], store.Candidate{Partition: f.Partition, Mark: store.Mark{At: f.Newest}, Priority: int16(priority)})
 		}
-		for t := range fs.tenants {
-			for _, f := range t.flows {
+		for t := range set.tenants {
+			for _, f := range t.partitions {
 				scope, ok := p.breaker.OpenScope(f.traits, priority)
 				if !ok || !ch.waitsFor(p, f, priority, now) || ch.limits.Held(t.name, ch.Channel, int16(priority), now) ||
 					!ch.hooksReady(f.Hooks(), priority, now) {
 					continue
 				}
 				add(scope, f)
-				// The newest jobs are still in the main flow while claims skip past its restricted jobs.
-				if main := fs.byName[store.Flow{Tenant: t.name, Subqueue: f.Hooks().Mark("")}]; main != nil && main.skipped > 0 && scope.Kind < store.ScopeTenant {
+				// The newest jobs are still in the main partition while claims skip past its restricted jobs.
+				if main := set.byName[store.Partition{Tenant: t.name, Subqueue: f.Hooks().Mark("")}]; main != nil && main.skipped > 0 && scope.Kind < store.ScopeTenant {
 					add(scope, main)
 				}
 			}
@@ -76,9 +76,9 @@ func (ch *channelState) heldFlows(p *provider, now time.Time) map[store.Scope][]
 	return held
 }
 
-func (ch *channelState) waitsFor(p *provider, f *flow, priority int, now time.Time) bool {
-	providers, _ := ch.eligible(f.Flow, now)
-	return slices.Contains(providers, p) && (len(providers) == 1 || ch.flowTarget(f.traits, f.Flow, priority, now).Open)
+func (ch *channelState) waitsFor(p *provider, f *partition, priority int, now time.Time) bool {
+	providers, _ := ch.eligible(f.Partition, now)
+	return slices.Contains(providers, p) && (len(providers) == 1 || ch.partitionTarget(f.traits, f.Partition, priority, now).Open)
 }
 
 // probeDemand reports for each circuit whether ch can probe it. Unless a HIGH job is new, probes may take a small part of the
@@ -86,12 +86,12 @@ func (ch *channelState) waitsFor(p *provider, f *flow, priority int, now time.Ti
 func (cj *claimedJobs) probeDemand(ch *channelState, held map[store.Scope][]store.Candidate, now time.Time) map[store.Scope]breaker.Demand {
 	demand := make(map[store.Scope]breaker.Demand, len(held))
 	affordable := ch.backlog == 0 || ch.sync.startsSinceProbe >= startsPerProbe || now.Sub(ch.sync.probedAt) >= maxProbeGap
-	for scope, flows := range held {
-		newHigh := slices.ContainsFunc(flows, func(f store.Candidate) bool {
-			return f.Priority == high && f.At.After(ch.priorities[high].flows.byName[f.Flow].probed)
+	for scope, partitions := range held {
+		newHigh := slices.ContainsFunc(partitions, func(f store.Candidate) bool {
+			return f.Priority == high && f.At.After(ch.priorities[high].partitions.byName[f.Partition].probed)
 		})
-		wanted := newHigh || (affordable && ch.fewProbes(flows[0].Priority))
-		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbe(ch, flows[0], now)}
+		wanted := newHigh || (affordable && ch.fewProbes(partitions[0].Priority))
+		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbe(ch, partitions[0], now)}
 	}
 	return demand
 }
@@ -107,33 +107,33 @@ func (ch *channelState) fewProbes(priority int16) bool {
 	return probes < max(2, (ch.share.maxRunning-1)/2)
 }
 
-func (cj *claimedJobs) canProbe(ch *channelState, flow store.Candidate, now time.Time) bool {
+func (cj *claimedJobs) canProbe(ch *channelState, partition store.Candidate, now time.Time) bool {
 	return len(ch.sync.probes) == 0 && !ch.stuck() && !cj.stalled && (ch.RateShared || ch.sendRate.within(horizon, now) > 0) &&
-		cj.hasSlotFor(ch, flow, now)
+		cj.hasSlotFor(ch, partition, now)
 }
 
-func (cj *claimedJobs) hasSlotFor(ch *channelState, flow store.Candidate, now time.Time) bool {
-	priority := int(flow.Priority)
+func (cj *claimedJobs) hasSlotFor(ch *channelState, partition store.Candidate, now time.Time) bool {
+	priority := int(partition.Priority)
 	if priority == high && cj.freeSlotsFor(ch, high, now).high > 0 {
 		return true
 	}
 	free := cj.obtainableSlots(ch, priority, now)
-	slow := ch.flowTarget(breaker.TraitsOfFlow(flow.Flow), flow.Flow, priority, now).Slow
+	slow := ch.partitionTarget(breaker.TraitsOfPartition(partition.Partition), partition.Partition, priority, now).Slow
 	return free+ch.turnover(0, now) > 0 && (!slow || ch.slowRoom(priority, free, now) > 0)
 }
 
 // startProbe uses a new grant.
-func (c *claimer) startProbe(ctx context.Context, ch *channelState, p *provider, given store.ProbeGrant, flows []store.Candidate) error {
+func (c *claimer) startProbe(ctx context.Context, ch *channelState, p *provider, given store.ProbeGrant, partitions []store.Candidate) error {
 	c.e.jobs.mu.Lock()
 	p.breaker.Probed(given.Scope, time.Now())
-	for _, held := range flows {
-		ch.priorities[held.Priority].flows.add(held.Flow).probed = held.At
+	for _, held := range partitions {
+		ch.priorities[held.Priority].partitions.add(held.Partition).probed = held.At
 	}
 	if given.Retry || len(p.displacing) >= maxRemembered { // their primaries may have ended since
 		clear(p.displacing)
 	}
 	c.e.jobs.mu.Unlock()
-	return c.chooseProbe(ctx, ch, &grant{ProbeGrant: given, provider: p, chosen: make(map[uuid.UUID]bool), searches: make(map[store.Flow]int)}, flows)
+	return c.chooseProbe(ctx, ch, &grant{ProbeGrant: given, provider: p, chosen: make(map[uuid.UUID]bool), searches: make(map[store.Partition]int)}, partitions)
 }
 
 // keep makes the claimer choose another job for g. Grants that wait for the same circuit are merged.
@@ -150,17 +150,17 @@ func (s *channelSync) keep(g *grant) {
 
 // probeAgain uses one of the unspent grants.
 func (c *claimer) probeAgain(ctx context.Context, ch *channelState) error {
-	g, flows := c.e.jobs.takeUnspent(ch, time.Now())
+	g, partitions := c.e.jobs.takeUnspent(ch, time.Now())
 	if g == nil {
 		return nil
 	}
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
-	return c.chooseProbe(ctx, ch, g, flows)
+	return c.chooseProbe(ctx, ch, g, partitions)
 }
 
 // takeUnspent returns the first grant for which there is a slot. It drops the grants of circuits that hold no due jobs.
-func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant, flows []store.Candidate) {
+func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant, partitions []store.Candidate) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	s := &ch.sync
@@ -170,11 +170,11 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 	held := make(map[*provider]map[store.Scope][]store.Candidate)
 	s.unspent = slices.DeleteFunc(s.unspent, func(g *grant) bool {
 		if held[g.provider] == nil {
-			held[g.provider] = ch.heldFlows(g.provider, now)
+			held[g.provider] = ch.heldPartitions(g.provider, now)
 		}
 		own := held[g.provider][g.Scope]
 		if next == nil && len(own) > 0 && ch.fewProbes(own[0].Priority) && cj.canProbe(ch, own[0], now) {
-			next, flows = g, own
+			next, partitions = g, own
 		}
 		return g == next || len(own) == 0
 	})
@@ -182,29 +182,29 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 	if next == nil {
 		s.searchAt = now.Add(tickEvery)
 	}
-	return next, flows
+	return next, partitions
 }
 
-// rank sorts flows or jobs, best first. Flows take turns, so that one whose jobs are all stopped does not hide the others.
+// rank sorts partitions or jobs, best first. Partitions take turns, so that one whose jobs are all stopped does not hide the others.
 func (g *grant) rank(candidates []store.Candidate, now time.Time) []store.Candidate {
 	ranked := g.provider.breaker.Rank(g.ProbeGrant, candidates, now)
-	slices.SortStableFunc(ranked, func(x, y store.Candidate) int { return cmp.Compare(g.searches[x.Flow], g.searches[y.Flow]) })
+	slices.SortStableFunc(ranked, func(x, y store.Candidate) int { return cmp.Compare(g.searches[x.Partition], g.searches[y.Partition]) })
 	return ranked
 }
 
 // chooseProbe picks the jobs that the next claim takes for g. The grant lapses if there are none.
-func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, flows []store.Candidate) error {
+func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, partitions []store.Candidate) error {
 	cj := c.e.jobs
 	cj.mu.Lock()
-	flows = g.rank(flows, time.Now())
+	partitions = g.rank(partitions, time.Now())
 	cj.mu.Unlock()
-	ranges := make([]store.Range, min(len(flows), probeBestFlows+probeRandomFlows))
+	ranges := make([]store.Range, min(len(partitions), probeBestPartitions+probeRandomPartitions))
 	for i := range ranges {
-		f := flows[i]
-		if i >= probeBestFlows {
-			f = flows[i+int(c.e.cfg.Random()*float64(len(flows)-i))]
+		f := partitions[i]
+		if i >= probeBestPartitions {
+			f = partitions[i+int(c.e.cfg.Random()*float64(len(partitions)-i))]
 		}
-		ranges[i] = store.Range{Priority: f.Priority, Flow: &f.Flow, Limit: probeCandidates}
+		ranges[i] = store.Range{Priority: f.Priority, Partition: &f.Partition, Limit: probeCandidates}
 	}
 	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, ch.Channel, ranges)
 	cj.mu.Lock()
@@ -234,7 +234,7 @@ func (g *grant) choose(candidates []store.Candidate, now time.Time) *probe {
 	p.Range = rangeAround(best, harmless, min(2*g.stopped, probeCandidates))
 	delete(g.provider.displacing, best.ID)
 	g.chosen[best.ID] = true
-	g.searches[best.Flow]++
+	g.searches[best.Partition]++
 	return p
 }
 
@@ -243,11 +243,11 @@ func rangeAround(best store.Candidate, candidates []store.Candidate, n int) stor
 	if n <= 1 {
 		return best.Range()
 	}
-	flow := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return c.Flow != best.Flow || c.Priority != best.Priority })
-	slices.SortFunc(flow, func(x, y store.Candidate) int { return -newestFirst(x, y) })
-	flow = slices.Compact(flow) // the ends of a short flow overlap
-	r := flow[max(min(slices.Index(flow, best), len(flow)-n), 0)].Range()
-	r.Limit = min(n, len(flow))
+	partition := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return c.Partition != best.Partition || c.Priority != best.Priority })
+	slices.SortFunc(partition, func(x, y store.Candidate) int { return -newestFirst(x, y) })
+	partition = slices.Compact(partition) // the ends of a short partition overlap
+	r := partition[max(min(slices.Index(partition, best), len(partition)-n), 0)].Range()
+	r.Limit = min(n, len(partition))
 	return r
 }
 

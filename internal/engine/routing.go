@@ -116,7 +116,7 @@ func (ch *channelState) anyBreaker(match func(*breaker.Breaker) bool) bool {
 	return slices.ContainsFunc(ch.providers, func(p *provider) bool { return match(p.breaker) })
 }
 
-// providerTarget is the provider that a job or a flow would go to, and the restrictions that apply there.
+// providerTarget is the provider that a job or a partition would go to, and the restrictions that apply there.
 type providerTarget struct {
 	breaker.Restriction
 	provider *provider
@@ -127,7 +127,7 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 	priority := int(j.Priority)
 	target := providerTarget{provider: j.provider}
 	if !j.probe {
-		target.provider = ch.route(j.traits, j.flow(), priority, now)
+		target.provider = ch.route(j.traits, j.partition(), priority, now)
 	}
 	switch target.Restriction = target.provider.breaker.Restriction(j.traits, priority, now); {
 	case j.probe:
@@ -146,8 +146,8 @@ func (ch *channelState) providerHasSlot(target providerTarget, j *Job, now time.
 		(ch.freeProviderSlots(target.provider, int(j.Priority), now) > 0 && ch.qualifiesForHighSlot(j, target))
 }
 
-// flowTarget checks the jobs of a flow that have the given traits.
-func (ch *channelState) flowTarget(t breaker.Traits, f store.Flow, priority int, now time.Time) providerTarget {
+// partitionTarget checks the jobs of a partition that have the given traits.
+func (ch *channelState) partitionTarget(t breaker.Traits, f store.Partition, priority int, now time.Time) providerTarget {
 	p := ch.route(t, f, priority, now)
 	target := providerTarget{Restriction: p.breaker.Restriction(t, priority, now), provider: p}
 	target.Restricted = target.Restricted || p.capped
@@ -192,8 +192,8 @@ func (ch *channelState) providerNamed(name string) []*provider {
 	return ch.providers[i : i+1]
 }
 
-// eligible returns the providers that a flow may use, and the index of the one to try first.
-func (ch *channelState) eligible(f store.Flow, now time.Time) (providers []*provider, first int) {
+// eligible returns the providers that a partition may use, and the index of the one to try first.
+func (ch *channelState) eligible(f store.Partition, now time.Time) (providers []*provider, first int) {
 	if ch.Route == nil {
 		return ch.providers, 0
 	}
@@ -225,7 +225,7 @@ func (ch *channelState) tenantProvider(tenant string, now time.Time) string {
 // route returns the first eligible provider that works. One that keeps failing gets one call at a time until its circuit
 // opens, because each call without a clear result ties another job to it. For a HIGH job, so does one that leaves some
 // calls unanswered.
-func (ch *channelState) route(t breaker.Traits, f store.Flow, priority int, now time.Time) *provider {
+func (ch *channelState) route(t breaker.Traits, f store.Partition, priority int, now time.Time) *provider {
 	providers, first := ch.eligible(f, now)
 	if len(providers) == 1 {
 		return providers[0]
@@ -254,23 +254,23 @@ func (ch *channelState) route(t breaker.Traits, f store.Flow, priority int, now 
 func (ch *channelState) checkRouting(j *Job, now time.Time) {
 	switch r := j.routing(); {
 	case r.Provider == "" && j.InDoubt && !j.Recovered: // it was called while the channel had one provider
-		providers, _ := ch.eligible(j.flow(), now)
+		providers, _ := ch.eligible(j.partition(), now)
 		j.setRouting(store.Routing{Provider: providers[0].Name, Pinned: true})
 	case r.Pinned && j.RedriveCount > 0 && j.AttemptCount == 1 && ch.providerNamed(r.Provider)[0].Name == "":
 		j.setRouting(store.Routing{Provider: ch.failover[0].Name}) // a redrive frees it from a provider that was removed
 	}
 	if j.probe { // its provider was chosen before the claim
-		providers, _ := ch.eligible(j.flow(), now)
+		providers, _ := ch.eligible(j.partition(), now)
 		j.probe = slices.Contains(providers, j.provider)
 	}
 }
 
 // restrictedScope returns the scope of the subqueue in which j blocks no other job. It includes a circuit that diverts
-// j from its flow's provider; otherwise j would be claimed for one provider and released for the other in a loop.
+// j from its partition's provider; otherwise j would be claimed for one provider and released for the other in a loop.
 func (ch *channelState) restrictedScope(j *Job, target providerTarget, now time.Time) string {
 	scope, priority := target.Subqueue(j.traits), int(j.Priority)
 	if scope == "" && ch.Route != nil {
-		usual := ch.route(breaker.TraitsOfFlow(j.flow()), j.flow(), priority, now)
+		usual := ch.route(breaker.TraitsOfPartition(j.partition()), j.partition(), priority, now)
 		scope = usual.breaker.Restriction(j.traits, priority, now).Subqueue(j.traits)
 	}
 	return scope
@@ -281,7 +281,7 @@ func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool
 	if !r.NotAccepted {
 		j.setRouting(store.Routing{Provider: j.provider.Name, Pinned: true})
 	}
-	providers, _ := ch.eligible(j.flow(), now)
+	providers, _ := ch.eligible(j.partition(), now)
 	if len(providers) == 1 || r.Class == ClassPermanent || (r.Scope != 0 && r.Scope < store.ScopeTenant) {
 		return false
 	}
@@ -300,7 +300,7 @@ func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool
 	j.setRouting(store.Routing{Provider: later[i].Name})
 	r.RetryAfter = 0
 	// If that provider keeps failing, route skips it. The job then returns to one that has refused it, so it must back off.
-	next := ch.route(j.traits, j.flow(), int(j.Priority), now)
+	next := ch.route(j.traits, j.partition(), int(j.Priority), now)
 	return slices.Contains(later, next) && next.waitFor(j, now) == 0
 }
 
@@ -332,8 +332,8 @@ func (ch *channelState) checkRetryAfter(j *Job, now time.Time) {
 	if target.Open || wait == 0 {
 		return
 	}
-	providers, _ := ch.eligible(j.flow(), now)
-	for _, p := range providers { // no grant would choose j, because its flow has a provider
+	providers, _ := ch.eligible(j.partition(), now)
+	for _, p := range providers { // no grant would choose j, because its partition has a provider
 		if p.waitFor(j, now) == 0 && p.breaker.TakeProbe(j.traits, int(j.Priority), now) {
 			j.probe, j.provider = true, p
 			return
@@ -350,7 +350,7 @@ func (ch *channelState) markFailedOver(p *provider, holds []store.Hold, now time
 	for i := range holds {
 		h := &holds[i]
 		t := breaker.Traits{Tenant: h.Tenant, Destination: h.Destination, Recipient: h.Recipient}
-		target := ch.flowTarget(t, store.Flow{Tenant: h.Tenant}, low, now)
+		target := ch.partitionTarget(t, store.Partition{Tenant: h.Tenant}, low, now)
 		h.FailedOver = h.Open && target.provider != p && !target.Open && slices.Contains(ch.failover, p)
 	}
 }
@@ -393,13 +393,13 @@ func (j *Job) Provider() string {
 }
 
 func (j *Job) routing() store.Routing {
-	_, r := store.SplitSubqueue(j.flow().Subqueue)
+	_, r := store.SplitSubqueue(j.partition().Subqueue)
 	return r
 }
 
 // scope returns the part of j's subqueue that names a large group, or a destination or recipient that was restricted.
 func (j *Job) scope() string {
-	scope, _ := store.SplitSubqueue(j.flow().Subqueue)
+	scope, _ := store.SplitSubqueue(j.partition().Subqueue)
 	return scope
 }
 

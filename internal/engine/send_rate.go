@@ -243,7 +243,7 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 		a := cj.allowance(ch, p, now)
 		a.room = 1
 		for _, t := range a.nextTenants(false) {
-			for _, f := range t.flows {
+			for _, f := range t.partitions {
 				backlog += a.take(f.traits, a.target(f), chunk)
 			}
 		}
@@ -252,7 +252,7 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	// While hanging calls fill the slots, no starts are reserved, and the claim must still look for a HIGH job.
 	ch.sendRate.reserveFirst = backlog > 0 && free+ch.turnover(free, now) > 0
 	within = horizon
-	if ch.top() == high || ch.priorities[high].flows.len() > 0 {
+	if ch.top() == high || ch.priorities[high].partitions.len() > 0 {
 		free = max(free, cj.freeSlotsFor(ch, high, now).high)
 	}
 	if ch.priorities[high].waiting > reserved {

@@ -32,7 +32,9 @@ type simJob struct {
 }
 
 func (j *simJob) mark() store.Mark { return store.Mark{At: j.NextAttemptAt, ID: j.ID} }
-func (j *simJob) flow() store.Flow { return store.Flow{Tenant: j.Tenant, Subqueue: j.Subqueue} }
+func (j *simJob) partition() store.Partition {
+	return store.Partition{Tenant: j.Tenant, Subqueue: j.Subqueue}
+}
 
 func (j *simJob) expired() bool { return !j.expires.IsZero() && !j.expires.After(time.Now()) }
 
@@ -54,9 +56,9 @@ func (x simIndex) without(j *simJob) simIndex {
 }
 
 type simLevel struct {
-	all    simIndex
-	flows  []store.Flow
-	byFlow map[store.Flow]simIndex
+	all         simIndex
+	partitions  []store.Partition
+	byPartition map[store.Partition]simIndex
 }
 
 type simHold struct {
@@ -104,20 +106,20 @@ type simQueue struct {
 
 func (q *simQueue) put(j *simJob) {
 	ps := &q.channels[j.Channel].priorities[j.Priority]
-	if ps.byFlow == nil {
-		ps.byFlow = make(map[store.Flow]simIndex)
+	if ps.byPartition == nil {
+		ps.byPartition = make(map[store.Partition]simIndex)
 	}
-	if _, ok := ps.byFlow[j.flow()]; !ok {
-		ps.flows = append(ps.flows, j.flow())
+	if _, ok := ps.byPartition[j.partition()]; !ok {
+		ps.partitions = append(ps.partitions, j.partition())
 	}
-	ps.all, ps.byFlow[j.flow()] = ps.all.with(j), ps.byFlow[j.flow()].with(j)
+	ps.all, ps.byPartition[j.partition()] = ps.all.with(j), ps.byPartition[j.partition()].with(j)
 	j.pending, j.updatedAt = true, time.Now()
 }
 
 func (q *simQueue) take(j *simJob) {
 	ps := &q.channels[j.Channel].priorities[j.Priority]
 	ps.all = ps.all.without(j)
-	ps.byFlow[j.flow()] = ps.byFlow[j.flow()].without(j)
+	ps.byPartition[j.partition()] = ps.byPartition[j.partition()].without(j)
 	j.pending = false
 }
 
@@ -137,8 +139,8 @@ func (q *simQueue) ClaimWithLock(_ context.Context, _ *pgxpool.Pool, _ store.Cla
 		}
 		for _, r := range l.Ranges {
 			index := c.priorities[r.Priority].all
-			if r.Flow != nil {
-				index = c.priorities[r.Priority].byFlow[*r.Flow]
+			if r.Partition != nil {
+				index = c.priorities[r.Priority].byPartition[*r.Partition]
 			}
 			index = index[index.after(r.Low):].due()
 			for _, j := range slices.Clone(index[:min(len(index), r.Limit, left)]) {
@@ -215,14 +217,14 @@ func (q *simQueue) Record(_ context.Context, _ *pgxpool.Pool, b *store.Batch) ([
 	return nil, nil
 }
 
-func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, priority int16, _ time.Time, _ *store.Flow) (found store.Survey, _ error) {
+func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, priority int16, _ time.Time, _ *store.Partition) (found store.Survey, _ error) {
 	ps := &q.channels[channel].priorities[priority]
 	if len(ps.all.due()) == 0 {
 		return found, nil
 	}
-	for _, f := range ps.flows {
-		if due := ps.byFlow[f].due(); len(due) > 0 {
-			found.Flows = append(found.Flows, store.DueFlow{Flow: f, Newest: due[len(due)-1].NextAttemptAt})
+	for _, f := range ps.partitions {
+		if due := ps.byPartition[f].due(); len(due) > 0 {
+			found.Partitions = append(found.Partitions, store.DuePartition{Partition: f, Newest: due[len(due)-1].NextAttemptAt})
 		}
 	}
 	return found, nil
@@ -230,12 +232,12 @@ func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, pr
 
 func (q *simQueue) Candidates(_ context.Context, _ *pgxpool.Pool, channel string, ranges []store.Range) (found []store.Candidate, _ error) {
 	for _, r := range ranges {
-		due := q.channels[channel].priorities[r.Priority].byFlow[*r.Flow].due()
+		due := q.channels[channel].priorities[r.Priority].byPartition[*r.Partition].due()
 		if len(due) > 2*r.Limit {
 			due = slices.Concat(due[:r.Limit], due[len(due)-r.Limit:])
 		}
 		for _, j := range due {
-			found = append(found, store.Candidate{Flow: *r.Flow, Mark: j.mark(), Priority: j.Priority, Recipient: j.Recipient, Tried: j.tried})
+			found = append(found, store.Candidate{Partition: *r.Partition, Mark: j.mark(), Priority: j.Priority, Recipient: j.Recipient, Tried: j.tried})
 		}
 	}
 	return found, nil

@@ -281,7 +281,7 @@ func (cj *claimedJobs) returnSlot(j *Job) {
 // busy returns the tenant's running calls relative to its weight.
 func (t *tenantLoad) busy() int { return t.running / t.weight }
 
-// endsTurn counts a start and reports whether the next flow's turn begins.
+// endsTurn counts a start and reports whether the next partition's turn begins.
 func (t *tenantLoad) endsTurn() bool {
 	t.starts++
 	return t.starts%t.weight == 0
@@ -293,7 +293,7 @@ type Batching struct {
 	Accepts func(*Job) bool // must not block or panic
 }
 
-// batchCall is the jobs of one flow that share a call, a slot and a start. The first stands for all of them in
+// batchCall is the jobs of one partition that share a call, a slot and a start. The first stands for all of them in
 // channelState.slots. The starter prepares them together, and may drop any.
 type batchCall struct {
 	jobs    []*Job
@@ -335,7 +335,7 @@ func (p *provider) wholeCalls(jobs int) int { return ceilDiv(jobs, p.perCall) * 
 
 // fillBatch forms a batch of j, which has just taken a slot, and the jobs behind it in q. It uses at most half of the room
 // that running jobs and free slots leave, so that batches that hang cannot block the claim of a HIGH job.
-func (cj *claimedJobs) fillBatch(j *Job, q *flowQueue, now time.Time) {
+func (cj *claimedJobs) fillBatch(j *Job, q *partitionQueue, now time.Time) {
 	ch, p := j.channel, j.provider
 	// A batch would bypass the limits of a restricted destination or recipient, which count calls.
 	restricted := func(j *Job) bool {

@@ -183,7 +183,7 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 		case r.OverQuota:
 			// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.
 			e.cfg.Tenants.HoldRefused(&r, now.Add(min(until.Sub(now), time.Hour)))
-			e.jobs.restartFlow(pending[i])
+			e.jobs.restartPartition(pending[i])
 		default:
 			t.hold(r.Limits, r.Priority, until)
 		}

@@ -37,7 +37,7 @@ type Redrive struct {
 	ChangedBy By
 
 	passed uuid.UUID // the last job scanned
-	missed bool      // a job up to passed was skipped because it was locked or its flow was blocked
+	missed bool      // a job up to passed was skipped because it was locked or its partition was blocked
 	next   time.Time // due time of the next job if rate-limited; zero means now
 	room   int       // how many jobs the rate allows now
 }
@@ -411,7 +411,7 @@ const WaitsForRedrive = "redrive"
 // staggeredSQL matches a queue row that has not changed since a rate-limited redrive scheduled it.
 const staggeredSQL = `q.updated_at = q.last_redriven_at and q.next_attempt_at > q.last_redriven_at`
 
-// Removes the jobs whose flow has an overdue job that was staggered since $2.
+// Removes the jobs whose partition has an overdue job that was staggered since $2.
 var unblockedSQL = register(`
 with job as materialized (
     select n.id, n.channel, n.priority, n.tenant from unnest($1::uuid[]) as j(id) join @notifications n on n.id = any(array[j.id])
@@ -419,12 +419,12 @@ with job as materialized (
     select f.* from (select distinct channel, priority, tenant from job) f
      where exists (
          select from (select q.updated_at, q.last_redriven_at, q.next_attempt_at from @notification_queue q
-                       where {in flow} and q.next_attempt_at between $2 and statement_timestamp() - interval '3 seconds'
+                       where {in partition} and q.next_attempt_at between $2 and statement_timestamp() - interval '3 seconds'
                        order by q.next_attempt_at limit $3) q
           where `+staggeredSQL+`)
 )
 select id from job where (channel, priority, tenant) not in (select * from blocked) order by id`,
-	"{in flow}", inFlow(flowKey("f.channel", "f.priority", "f.tenant", "''")))
+	"{in partition}", inPartition(partitionKey("f.channel", "f.priority", "f.tenant", "''")))
 
 // unblocked returns the jobs that a redrive can requeue without adding to a burst.
 func (s *Store) unblocked(ctx context.Context, q Querier, r *Redrive, jobs []uuid.UUID) ([]uuid.UUID, error) {

@@ -135,7 +135,7 @@ func TestCitusStatementsTouchOnlyTheirNode(t *testing.T) {
 	db := dbtest.New(t)
 	s, trace := citusStore(db), traceNodes(t, db)
 	for i, text := range registry {
-		if st := statement(i); st != claimSQL && st != claimFlowsSQL && st != sentSQL { // the ctid fast path is off
+		if st := statement(i); st != claimSQL && st != claimPartitionsSQL && st != sentSQL { // the ctid fast path is off
 			others, err := trace.run(t, s.sql(st))
 			assert.NoError(t, err, text)
 			assert.Empty(t, others, text)

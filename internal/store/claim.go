@@ -38,12 +38,12 @@ type Lane struct {
 
 // Range requests up to Limit due jobs of one priority after a mark.
 type Range struct {
-	Priority int16
-	Flow     *Flow // nil: all flows, in order of due time
-	Low      Mark
-	LowSince time.Time // the Turn.At of Low; without a Flow, a newer mark of another worker replaces Low
-	Floor    time.Time // earlier jobs are skipped, even if Low is zero; see OldestDue
-	Limit    int
+	Priority  int16
+	Partition *Partition // nil: all partitions, in order of due time
+	Low       Mark
+	LowSince  time.Time // the Turn.At of Low; without a Partition, a newer mark of another worker replaces Low
+	Floor     time.Time // earlier jobs are skipped, even if Low is zero; see OldestDue
+	Limit     int
 }
 
 // low returns where the scan starts.
@@ -119,7 +119,7 @@ func (j *Claimed) SetTimeZone(zone string) {
 // is not Valid without the ctid fast path; see CTIDMode.
 type RowLocation = pgtype.TID
 
-// Each range scans notification_queue_due, or its flow, from its mark up to its limit. A lane stops when it has enough,
+// Each range scans notification_queue_due, or its partition, from its mark up to its limit. A lane stops when it has enough,
 // and an idle channel costs three index descents. The row comparison with (next_attempt_at, id) is part of the index
 // condition: without the mark, any old snapshot makes each claim scan every entry consumed since (324 ms per claim at
 // 519,000 entries). The literal status matches the partial index. The condition is rechecked on the locked row's latest
@@ -193,23 +193,23 @@ const (
                order by q.next_attempt_at, q.id
                limit p.cap
                  for update skip locked`
-	claimScanWholeSQL = claimScanFromSQL + `{whole} and q.status = {pending} and q.channel = l.channel and q.priority = p.priority` + claimScanDueSQL
-	claimScanFlowSQL  = claimScanFromSQL + `{in flow}` + claimScanDueSQL
+	claimScanWholeSQL     = claimScanFromSQL + `{whole} and q.status = {pending} and q.channel = l.channel and q.priority = p.priority` + claimScanDueSQL
+	claimScanPartitionSQL = claimScanFromSQL + `{in partition}` + claimScanDueSQL
 )
 
-// A claim that names no flow has its own text, so that it does not pay for them.
+// A claim that names no partition has its own text, so that it does not pay for them.
 var (
-	withoutFlows = []string{"{scan}", claimScanWholeSQL, "{whole}", `true`, "{flow_arrays}", ``, "{flow_columns}", ``}
-	withFlows    = []string{
-		"{scan}", `select * from (` + claimScanWholeSQL + `) w union all select * from (` + claimScanFlowSQL + `) f`,
+	withoutPartitions = []string{"{scan}", claimScanWholeSQL, "{whole}", `true`, "{flow_arrays}", ``, "{flow_columns}", ``}
+	withPartitions    = []string{
+		"{scan}", `select * from (` + claimScanWholeSQL + `) w union all select * from (` + claimScanPartitionSQL + `) f`,
 		"{whole}", `p.tenant is null`, "{flow_arrays}", `, $12::text[], $13::text[]`, "{flow_columns}", `, tenant, subqueue`,
-		"{in flow}", inFlow(flowKey("l.channel", "p.priority", "p.tenant", "p.subqueue")),
+		"{in partition}", inPartition(partitionKey("l.channel", "p.priority", "p.tenant", "p.subqueue")),
 	}
 
-	claimSQL          = register(claimTemplate, slices.Concat(withoutFlows, withCTID)...)
-	claimByIDSQL      = register(claimTemplate, slices.Concat(withoutFlows, withoutCTID)...)
-	claimFlowsSQL     = register(claimTemplate, slices.Concat(withFlows, withCTID)...)
-	claimFlowsByIDSQL = register(claimTemplate, slices.Concat(withFlows, withoutCTID)...)
+	claimSQL               = register(claimTemplate, slices.Concat(withoutPartitions, withCTID)...)
+	claimByIDSQL           = register(claimTemplate, slices.Concat(withoutPartitions, withoutCTID)...)
+	claimPartitionsSQL     = register(claimTemplate, slices.Concat(withPartitions, withCTID)...)
+	claimPartitionsByIDSQL = register(claimTemplate, slices.Concat(withPartitions, withoutCTID)...)
 )
 
 // The parts of claimSQL that depend on the ctid fast path. Citus rejects COALESCE of a column and the current time;
@@ -319,7 +319,7 @@ func (s *Store) ClaimWithLock(
 }
 
 func (s *Store) claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lanes []Lane, first func(b *pgx.Batch)) ([]Claimed, error) {
-	sql, err := s.claimText(ctx, pool, namesFlows(lanes))
+	sql, err := s.claimText(ctx, pool, namesPartitions(lanes))
 	if err != nil {
 		return nil, err
 	}
@@ -334,9 +334,9 @@ func (s *Store) claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lane
 	return jobs, err
 }
 
-func namesFlows(lanes []Lane) bool {
+func namesPartitions(lanes []Lane) bool {
 	return slices.ContainsFunc(lanes, func(l Lane) bool {
-		return slices.ContainsFunc(l.Ranges, func(r Range) bool { return r.Flow != nil })
+		return slices.ContainsFunc(l.Ranges, func(r Range) bool { return r.Partition != nil })
 	})
 }
 
@@ -359,7 +359,7 @@ func claimArgs(by Claimant, lanes []Lane) []any {
 		pgUUID(by.Token), by.Worker, micros(by.Lease),
 		column(ranges, (*Range).lowSince),
 	}
-	if namesFlows(lanes) {
+	if namesPartitions(lanes) {
 		args = append(args, column(ranges, (*Range).tenant), column(ranges, (*Range).subqueue))
 	}
 	return args
@@ -503,15 +503,15 @@ func (s *Store) Engine(ctx context.Context, pool *pgxpool.Pool) (name string, er
 }
 
 // claimText returns the claim statement that suits the server.
-func (s *Store) claimText(ctx context.Context, pool *pgxpool.Pool, flows bool) (string, error) {
+func (s *Store) claimText(ctx context.Context, pool *pgxpool.Pool, partitions bool) (string, error) {
 	if CTIDMode(s.ctidMode.Load()) == CTIDAuto {
 		if _, err := s.Engine(ctx, pool); err != nil {
 			return "", err
 		}
 	}
 	byLocation, byID := claimSQL, claimByIDSQL
-	if flows {
-		byLocation, byID = claimFlowsSQL, claimFlowsByIDSQL
+	if partitions {
+		byLocation, byID = claimPartitionsSQL, claimPartitionsByIDSQL
 	}
 	if CTIDMode(s.ctidMode.Load()) == CTIDOff {
 		return s.sql(byID), nil

@@ -25,7 +25,7 @@ type Situation struct {
 	PausedBy   By
 	PausedWith string    // see ChannelRow
 	SlotAt     time.Time // the booked rate limit slot
-	Ahead      int       // due jobs of a higher priority or earlier in the same flow, up to AheadCap+1
+	Ahead      int       // due jobs of a higher priority or earlier in the same partition, up to AheadCap+1
 	Subqueue   string
 
 	Holds []HoldRow // on the job's scopes; the caller reads them with HoldsOn
@@ -55,7 +55,7 @@ type JobEvent struct {
 // AheadCap bounds the count of jobs ahead.
 const AheadCap = 10_000
 
-// Flows are served round-robin within a priority, so only the job's own flow is ahead of it there. {higher} selects the jobs of higher
+// Partitions are served round-robin within a priority, so only the job's own partition is ahead of it there. {higher} selects the jobs of higher
 // priorities that the reader may know about.
 var situationTemplate = `
 with job as materialized (
@@ -87,10 +87,10 @@ select statement_timestamp(), j.locked_at, pause.paused_at, coalesce(nullif(paus
   ` + joinPauseSQL("j.channel")
 
 var (
-	situationSQL = register(situationTemplate, "{own}", inFlow(flowOf("j")),
+	situationSQL = register(situationTemplate, "{own}", inPartition(partitionOf("j")),
 		"{higher}", "q.status = {pending} and q.channel = j.channel and q.priority = higher.priority")
-	situationForTenantSQL = register(situationTemplate, "{own}", inFlow(flowOf("j")),
-		"{higher}", inFlow(flowKey("j.channel", "higher.priority", "j.tenant", "''")))
+	situationForTenantSQL = register(situationTemplate, "{own}", inPartition(partitionOf("j")),
+		"{higher}", inPartition(partitionKey("j.channel", "higher.priority", "j.tenant", "''")))
 )
 
 var lastUnknownSQL = register(`

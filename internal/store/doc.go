@@ -6,7 +6,7 @@
 // A job passes through these files:
 //
 //	notifications.go  inserts it, with insert_one.go, scheduling_limits.go, options.go, contents.go and fallbacks.go
-//	claim.go          claims it, with flows.go and signals.go
+//	claim.go          claims it, with partitions.go and signals.go
 //	leases.go         renews, releases and recovers the claim
 //	record.go         records the result of an attempt
 //	end.go            ends it: the template of every statement that writes an outcome

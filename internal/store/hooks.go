@@ -38,7 +38,7 @@ func (o *Options) Hooks() (h Hooks) {
 	return h
 }
 
-// The scope of a subqueue ends with a mark for each hook that its jobs need. They are then flows of their own, which a worker
+// The scope of a subqueue ends with a mark for each hook that its jobs need. They are then partitions of their own, which a worker
 // can skip while its hook is missing, slow or failing.
 const (
 	resolveMark = groupScope + "u"
@@ -71,8 +71,8 @@ func SplitScope(marked string) (scope string, h Hooks) {
 	return scope, h
 }
 
-// Hooks returns the hooks that the flow's jobs need.
-func (f Flow) Hooks() Hooks {
+// Hooks returns the hooks that the partition's jobs need.
+func (f Partition) Hooks() Hooks {
 	marked, _ := SplitSubqueue(f.Subqueue)
 	_, h := SplitScope(marked)
 	return h
@@ -168,29 +168,29 @@ type HookWait struct {
 	Job               uuid.UUID
 }
 
-// hookWaitSample is how many jobs of each flow HookWaits reads. longestHookWait covers every delay after a hook's failure.
+// hookWaitSample is how many jobs of each partition HookWaits reads. longestHookWait covers every delay after a hook's failure.
 const (
 	hookWaitSample  = 200
 	longestHookWait = time.Minute
 )
 
-// Such a job was postponed only briefly, so it is among the last of its flow that are due soon.
+// Such a job was postponed only briefly, so it is among the last of its partition that are due soon.
 var hookWaitsSQL = register(`
 select f.channel, q.waits_for, q.id
   from unnest($1::text[], $2::smallint[], $3::text[], $4::text[]) as f(channel, priority, tenant, subqueue)
  cross join lateral (
      select q.id, q.waits_for from @notification_queue q
-      where {in flow} and q.next_attempt_at <= statement_timestamp() + $5::bigint * interval '1 microsecond'
+      where {in partition} and q.next_attempt_at <= statement_timestamp() + $5::bigint * interval '1 microsecond'
       order by q.next_attempt_at desc, q.id desc limit $6) q
- where q.waits_for in ('`+WaitsForResolve+`', '`+WaitsForTemplate+`')`, "{in flow}", inFlow(flowOf("f")))
+ where q.waits_for in ('`+WaitsForResolve+`', '`+WaitsForTemplate+`')`, "{in partition}", inPartition(partitionOf("f")))
 
-// HookWaits returns one job of the flows for each channel and failing hook.
-func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, flows []Backlog) (waits []HookWait, err error) {
+// HookWaits returns one job of the partitions for each channel and failing hook.
+func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, partitions []Backlog) (waits []HookWait, err error) {
 	args := []any{
-		column(flows, func(f *Backlog) pgtype.Text { return text(f.Channel) }),
-		column(flows, func(f *Backlog) pgtype.Int2 { return int2(f.Priority) }),
-		column(flows, func(f *Backlog) pgtype.Text { return text(f.Tenant) }),
-		column(flows, func(f *Backlog) pgtype.Text { return text(f.Subqueue) }),
+		column(partitions, func(f *Backlog) pgtype.Text { return text(f.Channel) }),
+		column(partitions, func(f *Backlog) pgtype.Int2 { return int2(f.Priority) }),
+		column(partitions, func(f *Backlog) pgtype.Text { return text(f.Tenant) }),
+		column(partitions, func(f *Backlog) pgtype.Text { return text(f.Subqueue) }),
 		micros(longestHookWait), hookWaitSample,
 	}
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {

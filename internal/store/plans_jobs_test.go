@@ -202,26 +202,26 @@ func (p *planTables) assignments() (all []Assignment) {
 	return all
 }
 
-// flowPlans must reach a tenant's jobs without reading those of others.
-func (p *planTables) flowPlans() map[string]planned {
-	const flow, due = "notification_queue_flow", "notification_queue_due"
+// partitionPlans must reach a tenant's jobs without reading those of others.
+func (p *planTables) partitionPlans() map[string]planned {
+	const partition, due = "notification_queue_flow", "notification_queue_due"
 	lane := p.lane()
 	for i := range lane.Ranges {
-		lane.Ranges[i].Flow = &Flow{Tenant: "rare"}
+		lane.Ranges[i].Partition = &Partition{Tenant: "rare"}
 	}
 	return map[string]planned{
 		"claim": {
-			sql: p.store.sql(claimFlowsSQL), args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{lane}),
+			sql: p.store.sql(claimPartitionsSQL), args: claimArgs(Claimant{"w", uuid.New(), time.Minute}, []Lane{lane}),
 			reads: []string{
-				"channel_states_pkey", "claim_marks_last", due, flow, ctidScan, "notifications_pkey", "notification_attempts_pkey",
+				"channel_states_pkey", "claim_marks_last", due, partition, ctidScan, "notifications_pkey", "notification_attempts_pkey",
 				"suppressions_address", "tenant_endpoints_pkey", "tenant_limits_pkey", "tenant_senders_pkey", "user_preferences_off",
 				"user_preferences_category_off",
 			},
-			bounds: map[string]string{flow: "ROW(next_attempt_at, id) > ROW("},
+			bounds: map[string]string{partition: "ROW(next_attempt_at, id) > ROW("},
 		},
 		"survey": {
-			sql: p.store.sql(surveySQL), args: []any{"EMAIL", 2, surveyJobs, afterAllFlows.Tenant, "", surveyFlows, lowAt(Mark{})}, walks: true,
-			reads: []string{"channel_states_pkey", due, flow}, bounds: map[string]string{flow: "subqueue) < "},
+			sql: p.store.sql(surveySQL), args: []any{"EMAIL", 2, surveyJobs, afterAllPartitions.Tenant, "", surveyPartitions, lowAt(Mark{})}, walks: true,
+			reads: []string{"channel_states_pkey", due, partition}, bounds: map[string]string{partition: "subqueue) < "},
 		},
 		"oldest due": {
 			sql: p.store.sql(oldestDueSQL), args: []any{[]string{"EMAIL"}, 0}, walks: true,
@@ -229,7 +229,7 @@ func (p *planTables) flowPlans() map[string]planned {
 		},
 		"candidates": {
 			sql: p.store.sql(candidatesSQL), args: []any{"EMAIL", []int16{2}, []string{"rare"}, []string{""}, []int32{50}}, walks: true,
-			reads: []string{flow, "notifications_pkey"}, bounds: map[string]string{flow: "subqueue) = "},
+			reads: []string{partition, "notifications_pkey"}, bounds: map[string]string{partition: "subqueue) = "},
 		},
 		"signals": {
 			sql: p.store.sql(signalsSQL), args: []any{[]string{"EMAIL"}, micros(HighInUseFor)},

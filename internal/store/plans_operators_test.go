@@ -285,15 +285,15 @@ func (p *planTables) explainPlans() map[string]planned {
 
 func (p *planTables) healthPlans() map[string]planned {
 	tenant, hour := "many", micros(time.Hour)
-	flow := []string{"notification_queue_flow"}
+	partition := []string{"notification_queue_flow"}
 	return map[string]planned{
 		"backlogs": {
-			sql: p.store.sql(backlogsSQL), args: []any{[]string{"EMAIL"}, tenant, tenant, 10, 10}, reads: append(flow, jobByID, outcomeByID), walks: true,
-			bounds: map[string]string{flow[0]: "subqueue) = "},
+			sql: p.store.sql(backlogsSQL), args: []any{[]string{"EMAIL"}, tenant, tenant, 10, 10}, reads: append(partition, jobByID, outcomeByID), walks: true,
+			bounds: map[string]string{partition[0]: "subqueue) = "},
 		},
 		"hook waits": {
 			sql: p.store.sql(hookWaitsSQL), args: []any{[]string{"EMAIL"}, []int16{2}, []string{"a"}, []string{resolveMark}, hour, hookWaitSample},
-			reads: flow, walks: true,
+			reads: partition, walks: true,
 		},
 		"stalled": {sql: p.store.sql(stalledSQL), args: []any{nil, hour, hour}, reads: []string{"notification_queue_processing"}, walks: true},
 		"results": {
@@ -308,7 +308,7 @@ func (p *planTables) healthPlans() map[string]planned {
 		"tenants with prefix": {sql: p.store.sql(tenantsWithPrefixSQL), args: []any{"", 10}, reads: []string{"notifications_tenant"}},
 		"served channels":     {sql: p.store.sql(servedChannelsSQL), args: []any{10}, reads: []string{"workers_pkey"}},
 		"unblocked": {
-			sql: p.store.sql(unblockedSQL), args: []any{uuids(p.ids()), time.Unix(0, 0), 10}, reads: append(flow, "notifications_pkey"), walks: true,
+			sql: p.store.sql(unblockedSQL), args: []any{uuids(p.ids()), time.Unix(0, 0), 10}, reads: append(partition, "notifications_pkey"), walks: true,
 		},
 	}
 }

@@ -148,7 +148,7 @@ func (p *planTables) explain(t *testing.T, s planned, mode string) dbtest.Plan {
 // all returns the frequently run statements, whose plans must hold for any table contents.
 func (p *planTables) all() map[string]map[string]planned {
 	return map[string]map[string]planned{
-		"claims": p.claimPlans(), "flows": p.flowPlans(), "recording": p.recordPlans(), "limits": p.limitPlans(), "schedule": p.schedulePlans(),
+		"claims": p.claimPlans(), "flows": p.partitionPlans(), "recording": p.recordPlans(), "limits": p.limitPlans(), "schedule": p.schedulePlans(),
 		"reads": p.readPlans(), "list": p.listPlans(), "operators": p.operatorPlans(), "one recipient": p.recipientPlans(), "housekeeping": p.maintenancePlans(),
 		"events": p.eventPlans(), "explain": p.explainPlans(), "endpoint": p.endpointPlans("few"), "samples": p.samplePlans(),
 		"health": p.healthPlans(),

@@ -68,13 +68,13 @@ func TestSystemFloorSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
 	b.enqueue(surveyJobs, `'b'`, `now() - interval '10 minutes'`) // late commits
 	at := floor()
 	survey := func(floor time.Time) int {
-		return b.statementReads(surveySQL, "EMAIL", 2, surveyJobs, afterAllFlows.Tenant, "", surveyFlows, lowAt(Mark{At: floor}))
+		return b.statementReads(surveySQL, "EMAIL", 2, surveyJobs, afterAllPartitions.Tenant, "", surveyPartitions, lowAt(Mark{At: floor}))
 	}
 	require.Greater(t, survey(time.Time{}), deadRows)
 	require.Less(t, survey(at), 200)
-	for _, flow := range []*Flow{{Tenant: "a"}, nil} {
-		lanes := []Lane{{Channel: "EMAIL", Limit: 10, Ranges: []Range{{Priority: 2, Flow: flow, Floor: at, Limit: 10}}}}
-		st := map[bool]statement{false: claimSQL, true: claimFlowsSQL}[flow != nil]
+	for _, partition := range []*Partition{{Tenant: "a"}, nil} {
+		lanes := []Lane{{Channel: "EMAIL", Limit: 10, Ranges: []Range{{Priority: 2, Partition: partition, Floor: at, Limit: 10}}}}
+		st := map[bool]statement{false: claimSQL, true: claimPartitionsSQL}[partition != nil]
 		require.Less(t, b.statementReads(st, claimArgs(claimant(), lanes)...), 200)
 	}
 	require.Equal(t, 10, got(b, pgx.RowTo[int], `select count(*) from @notification_queue where status = 1`), "jobs at the floor are found")

@@ -135,7 +135,7 @@ func FuzzSubqueueKeepsTheTraits(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, recipient string) {
 		traits := TraitsOf("a", recipient)
-		require.Equal(t, traits, TraitsOfFlow(store.Flow{Tenant: "a", Subqueue: traits.subqueue(store.ScopeRecipient)}))
+		require.Equal(t, traits, TraitsOfPartition(store.Partition{Tenant: "a", Subqueue: traits.subqueue(store.ScopeRecipient)}))
 		require.LessOrEqual(t, len(traits.Destination), maxDestination)
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// OpenScope returns the open circuit whose probes a job or flow competes for.
+// OpenScope returns the open circuit whose probes a job or partition competes for.
 func (b *Breaker) OpenScope(t Traits, priority int) (scope store.Scope, ok bool) {
 	if s := b.openCircuit(t, priority); s != nil {
 		return s.Scope, true
@@ -31,7 +31,7 @@ const (
 )
 
 // Rank sorts candidates for a probe, best first, and drops those that the grant does not cover. A candidate without a
-// recipient stands for its flow.
+// recipient stands for its partition.
 //
 // A tenant that has not failed always comes first, then a new HIGH job. Beyond that no single order finds the healthy
 // job in every case, so probes rotate: the job least like the failed ones, the newest (after a campaign with a broken
@@ -58,7 +58,7 @@ func (b *Breaker) Rank(g store.ProbeGrant, candidates []store.Candidate, now tim
 }
 
 func (b *Breaker) rank(c store.Candidate, g store.ProbeGrant, now time.Time) (r ranked, ok bool) {
-	t := TraitsOfFlow(c.Flow)
+	t := TraitsOfPartition(c.Partition)
 	if c.Recipient != "" {
 		t = TraitsOf(c.Tenant, c.Recipient)
 	}

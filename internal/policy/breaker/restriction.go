@@ -7,7 +7,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Restriction is how the restrictions apply to a job or a flow. The zero value lets it pass.
+// Restriction is how the restrictions apply to a job or a partition. The zero value lets it pass.
 type Restriction struct {
 	Restricted  bool
 	Open        bool // a circuit is open
@@ -20,7 +20,7 @@ type Restriction struct {
 // Subqueue returns the subqueue in which a job with this restriction blocks no other job of its tenant.
 func (r Restriction) Subqueue(t Traits) string { return t.subqueue(r.narrowest) }
 
-// Restriction checks a job or a flow.
+// Restriction checks a job or a partition.
 func (b *Breaker) Restriction(t Traits, priority int, now time.Time) (r Restriction) {
 	if !b.Restricted() {
 		return r

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Traits are the attributes by which jobs fail together. A flow has only those that all its jobs share.
+// Traits are the attributes by which jobs fail together. A partition has only those that all its jobs share.
 type Traits struct {
 	Tenant      string
 	Destination string // empty for phone numbers, device tokens and chats
@@ -26,8 +26,8 @@ func TraitsOf(tenant, recipient string) Traits {
 	return Traits{Tenant: tenant, Destination: destinationOf(recipient), Recipient: hash(recipient)}
 }
 
-// TraitsOfFlow returns the traits that a flow's jobs share.
-func TraitsOfFlow(f store.Flow) Traits {
+// TraitsOfPartition returns the traits that a partition's jobs share.
+func TraitsOfPartition(f store.Partition) Traits {
 	t := Traits{Tenant: f.Tenant}
 	scope, _ := store.SplitSubqueue(f.Subqueue)
 	scope, _ = store.SplitScope(scope)

@@ -131,14 +131,14 @@ const (
 // withinTenantQuotas stops the items that have no quota or budget left for a digest, and returns the rest. It reserves
 // nothing, because a reservation belongs to a claim.
 func (c Check) withinTenantQuotas(ctx context.Context, items []*gate.Job) ([]*gate.Job, error) {
-	type flow struct {
+	type partition struct {
 		tenant, channel string
 		priority        int16
 	}
-	verdicts := make(map[flow]gate.Verdict)
+	verdicts := make(map[partition]gate.Verdict)
 	var first error
 	items = slices.DeleteFunc(items, func(j *gate.Job) bool {
-		f := flow{j.Tenant, j.Channel, j.Priority}
+		f := partition{j.Tenant, j.Channel, j.Priority}
 		v, known := verdicts[f]
 		if !known {
 			var err error

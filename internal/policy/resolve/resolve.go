@@ -348,7 +348,7 @@ func logNow(last *atomic.Pointer[time.Time]) bool {
 	return (at == nil || time.Since(*at) >= logEvery) && last.CompareAndSwap(at, new(time.Now()))
 }
 
-// DelayedUntil returns until when a missing or failing hook may have held a job, or zero. Workers skip the job's flow
+// DelayedUntil returns until when a missing or failing hook may have held a job, or zero. Workers skip the job's partition
 // meanwhile, which leaves no trace in its row. now is by the database's clock.
 func (c *Check) DelayedUntil(job *store.Claimed, now time.Time) time.Time {
 	if job.Hooks() == 0 {

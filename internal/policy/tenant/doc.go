@@ -1,6 +1,6 @@
 // Package tenant applies stored tenant limits and channel budgets in a worker.
 //
-// A tenant is held while it is paused or over a rate or quota. Its jobs stay due and unchanged, and claims skip its flows.
+// A tenant is held while it is paused or over a rate or quota. Its jobs stay due and unchanged, and claims skip its partitions.
 // Holding or resuming a tenant therefore costs the same for any number of jobs, and preserves their order.
 //
 // # Limits and usage

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Wait is how long a flow has waited for its tenant's limits or a budget. If Paused, Quota and Budget are false, it waits
+// Wait is how long a partition has waited for its tenant's limits or a budget. If Paused, Quota and Budget are false, it waits
 // for the rate.
 type Wait struct {
 	Tenant, Channel string
@@ -21,11 +21,11 @@ type Wait struct {
 	For             time.Duration
 }
 
-// ClearHeldLag zeroes the lag of the flows that wait for their tenant's limits or a budget, and returns their waits instead.
+// ClearHeldLag zeroes the lag of the partitions that wait for their tenant's limits or a budget, and returns their waits instead.
 // Under a quota, lag starts no earlier than the current period, so that a reset does not report hours of lag.
-func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, flows []store.Backlog) (waits []Wait, err error) {
+func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, partitions []store.Backlog) (waits []Wait, err error) {
 	var tenants []string
-	for _, f := range flows {
+	for _, f := range partitions {
 		if f.Lag > 0 {
 			tenants = append(tenants, f.Tenant)
 		}
@@ -53,7 +53,7 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, flows
 	for _, full := range fullQuotas(state) {
 		overQuota[full] = true
 	}
-	for i, f := range flows {
+	for i, f := range partitions {
 		w := Wait{Tenant: f.Tenant, Channel: f.Channel, Paused: paused[f.Tenant], For: f.Lag}
 		for _, key := range quotasOf(state, store.QuotaKey{Tenant: f.Tenant, Channel: f.Channel}) {
 			limit := state.Quotas[key].Limit
@@ -61,14 +61,14 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, flows
 				w.Quota, w.QuotaChannel = true, key.Channel
 				w.ReserveLeft = limit.Reserve > 0 && !overQuota[store.FullQuota{QuotaKey: key, High: true}]
 			}
-			flows[i].Lag = min(flows[i].Lag, sinceReset(limit, state.Now))
+			partitions[i].Lag = min(partitions[i].Lag, sinceReset(limit, state.Now))
 		}
 		for _, key := range budgetsOf(state, f.Channel) {
 			w.Budget = w.Budget || overQuota[store.FullQuota{QuotaKey: key, High: f.Priority == store.HighPriority}]
-			flows[i].Lag = min(flows[i].Lag, sinceReset(state.Quotas[key].Limit, state.Now))
+			partitions[i].Lag = min(partitions[i].Lag, sinceReset(state.Quotas[key].Limit, state.Now))
 		}
 		if w.Paused || w.Quota || w.Budget || overRate[f.Tenant] {
-			waits, flows[i].Lag = append(waits, w), 0
+			waits, partitions[i].Lag = append(waits, w), 0
 		}
 	}
 	return waits, nil

@@ -51,7 +51,7 @@ func TestRedriveKeepsItsRateAfterAPause(t *testing.T) {
 	}
 }
 
-func TestRedriveWaitsOnlyForFlowsThatAreNotClaimed(t *testing.T) {
+func TestRedriveWaitsOnlyForPartitionsThatAreNotClaimed(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ids := b.dead("k", 150, nil)

@@ -90,7 +90,7 @@ func TestResolveMovesAJobBeforeSuppression(t *testing.T) {
 	require.Equal(t, notifyq.ReasonSuppressed, b.job(plain).Reason)
 }
 
-func TestEveryWayOfSchedulingMarksTheFlow(t *testing.T) {
+func TestEveryWayOfSchedulingMarksThePartition(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	subqueue := func(id uuid.UUID) string {

@@ -24,7 +24,7 @@ func (b *testStore) claimRanges(limit int, ranges ...Range) ([]Claimed, uuid.UUI
 	return jobs, by.Token
 }
 
-func TestSurveyFindsDueFlowsBehindABacklog(t *testing.T) {
+func TestSurveyFindsDuePartitionsBehindABacklog(t *testing.T) {
 	t.Parallel()
 	checkSurvey(t, 100, 1)
 }
@@ -37,10 +37,10 @@ func checkSurvey(t *testing.T, idleTenants, wantPages int) {
 	b.enqueue(1, `'z'`, `now() - interval '1 hour'`)
 	b.enqueue(idleTenants, `'later' || i`, `now() + interval '1 day'`)
 	tenants, pages := make(map[string]bool), 0
-	for from := (*Flow)(nil); pages == 0 || from != nil; pages++ {
+	for from := (*Partition)(nil); pages == 0 || from != nil; pages++ {
 		found, err := b.store.Survey(t.Context(), b.Pool, "EMAIL", 2, time.Time{}, from)
 		require.NoError(t, err)
-		for _, f := range found.Flows {
+		for _, f := range found.Partitions {
 			tenants[f.Tenant] = true
 		}
 		from = found.Next
@@ -56,9 +56,9 @@ func TestReleasedJobKeepsItsPlaceAndMovesToItsSubqueue(t *testing.T) {
 	first, token := b.claimRanges(1, Range{Priority: 2, Limit: 1})
 	_, err := b.store.Record(t.Context(), b.Pool, &Batch{Released: []Released{{ID: first[0].ID, Token: token, Subqueue: "example.test"}}})
 	require.NoError(t, err)
-	rest, _ := b.claimRanges(9, Range{Priority: 2, Limit: 9, Flow: &Flow{Tenant: "a"}})
+	rest, _ := b.claimRanges(9, Range{Priority: 2, Limit: 9, Partition: &Partition{Tenant: "a"}})
 	require.Len(t, rest, 2)
-	candidates, err := b.store.Candidates(t.Context(), b.Pool, "EMAIL", []Range{{Priority: 2, Limit: 9, Flow: &Flow{"a", "example.test"}}})
+	candidates, err := b.store.Candidates(t.Context(), b.Pool, "EMAIL", []Range{{Priority: 2, Limit: 9, Partition: &Partition{"a", "example.test"}}})
 	require.NoError(t, err)
 	again, _ := b.claimRanges(9, candidates[0].Range())
 	require.Equal(t, first[0].NextAttemptAt, again[0].NextAttemptAt)

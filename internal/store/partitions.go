@@ -12,44 +12,46 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Flow is a part of one channel and priority that a claim can reach directly, however many jobs are ahead of it: a
+// Partition is a part of one channel and priority that a claim can reach directly, however many jobs are ahead of it: a
 // tenant's jobs, or those of them that workers have moved to a subqueue.
-type Flow struct{ Tenant, Subqueue string }
+type Partition struct{ Tenant, Subqueue string }
 
-// flowKey returns the first column of notification_queue_flow for the given SQL expressions.
-func flowKey(channel, priority, tenant, subqueue string) string {
+// partitionKey returns the first column of notification_queue_flow for the given SQL expressions.
+func partitionKey(channel, priority, tenant, subqueue string) string {
 	return "(" + channel + " || chr(" + priority + ") || " + tenant + " || chr(1) || " + subqueue + ")"
 }
 
-// flowOf returns the flowKey of a row.
-func flowOf(row string) string {
-	return flowKey(row+".channel", row+".priority", row+".tenant", row+".subqueue")
+// partitionOf returns the partitionKey of a row.
+func partitionOf(row string) string {
+	return partitionKey(row+".channel", row+".priority", row+".tenant", row+".subqueue")
 }
 
-// inFlow matches the pending rows q of one flow, using notification_queue_flow.
-func inFlow(key string) string { return "q.locked_at is null and " + flowOf("q") + " = " + key }
+// inPartition matches the pending rows q of one partition, using notification_queue_flow.
+func inPartition(key string) string {
+	return "q.locked_at is null and " + partitionOf("q") + " = " + key
+}
 
-// DueFlow is a flow with due jobs.
-type DueFlow struct {
-	Flow
+// DuePartition is a partition with due jobs.
+type DuePartition struct {
+	Partition
 	Newest time.Time // due time of its newest due job
 }
 
-// Survey lists flows with due jobs.
+// Survey lists partitions with due jobs.
 type Survey struct {
-	Flows []DueFlow
-	Next  *Flow // where to continue; nil if the list is complete
+	Partitions []DuePartition
+	Next       *Partition // where to continue; nil if the list is complete
 }
 
 const (
-	// surveyJobs is how many due jobs are read directly. That finds every flow of a short queue without visiting the
+	// surveyJobs is how many due jobs are read directly. That finds every partition of a short queue without visiting the
 	// tenants that only have jobs for later.
 	surveyJobs = 50
-	// surveyFlows bounds one statement. Each flow costs one or two index descents.
-	surveyFlows = 20_000
+	// surveyPartitions bounds one statement. Each partition costs one or two index descents.
+	surveyPartitions = 20_000
 )
 
-// A loose index scan. It runs backwards because the front of a flow holds the dead entries of everything claimed so far.
+// A loose index scan. It runs backwards because the front of a partition holds the dead entries of everything claimed so far.
 var surveySQL = register(`
 with recursive newest as materialized (
     select q.tenant, q.subqueue, q.next_attempt_at
@@ -80,28 +82,28 @@ select f.tenant, f.subqueue, f.newest, f.step = $6::int
                            where q.locked_at is null and {key} = {walked} and q.next_attempt_at between $7 and statement_timestamp()
                            order by q.next_attempt_at desc limit 1) end as newest
           from walk w where w.step > 0 offset 0) f
- where f.newest is not null or f.step = $6::int`, "{key}", flowOf("q"), "{walked}", flowKey("$1", "$2", "w.tenant", "w.subqueue"))
+ where f.newest is not null or f.step = $6::int`, "{key}", partitionOf("q"), "{walked}", partitionKey("$1", "$2", "w.tenant", "w.subqueue"))
 
-// afterAllFlows sorts after every valid tenant.
-var afterAllFlows = Flow{Tenant: strings.Repeat(string(utf8.MaxRune), 17)}
+// afterAllPartitions sorts after every valid tenant.
+var afterAllPartitions = Partition{Tenant: strings.Repeat(string(utf8.MaxRune), 17)}
 
-// Survey finds the flows of a channel and priority that have due jobs, ignoring those before floor. from is nil or an
-// earlier Survey.Next. A flow may be listed twice, and a paused channel has none.
-func (s *Store) Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *Flow) (found Survey, err error) {
+// Survey finds the partitions of a channel and priority that have due jobs, ignoring those before floor. from is nil or an
+// earlier Survey.Next. A partition may be listed twice, and a paused channel has none.
+func (s *Store) Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *Partition) (found Survey, err error) {
 	if from == nil {
-		from = &afterAllFlows
+		from = &afterAllPartitions
 	}
-	args := []any{channel, priority, surveyJobs, from.Tenant, from.Subqueue, surveyFlows, lowAt(Mark{At: floor})}
+	args := []any{channel, priority, surveyJobs, from.Tenant, from.Subqueue, surveyPartitions, lowAt(Mark{At: floor})}
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(surveySQL), args, func(row pgx.CollectableRow) error {
-			var f DueFlow
+			var f DuePartition
 			var last bool
 			err := row.Scan(&f.Tenant, &f.Subqueue, timeScanner{&f.Newest}, &last)
 			if last {
-				found.Next = &f.Flow
+				found.Next = &f.Partition
 			}
 			if !f.Newest.IsZero() {
-				found.Flows = append(found.Flows, f)
+				found.Partitions = append(found.Partitions, f)
 			}
 			return err
 		})
@@ -150,7 +152,7 @@ func (s *Store) OldestDue(
 
 // Candidate is a due job that could probe an open circuit.
 type Candidate struct {
-	Flow
+	Partition
 	Mark
 	Priority  int16
 	Recipient string
@@ -159,7 +161,7 @@ type Candidate struct {
 
 // Range returns the range that claims c.
 func (c Candidate) Range() Range {
-	return Range{Priority: c.Priority, Flow: &c.Flow, Low: c.Before(), Limit: 1}
+	return Range{Priority: c.Priority, Partition: &c.Partition, Low: c.Before(), Limit: 1}
 }
 
 var candidatesSQL = register(`
@@ -171,11 +173,11 @@ select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error i
      union all
      ({due} order by q.next_attempt_at, q.id limit f.cap)) q`, "{due}", `
       select q.next_attempt_at, q.id, q.last_error from @notification_queue q
-       where {in flow} and q.next_attempt_at <= statement_timestamp()
+       where {in partition} and q.next_attempt_at <= statement_timestamp()
          and (q.expires_at is null or q.expires_at > statement_timestamp())`,
-	"{in flow}", inFlow(flowKey("$1::text", "f.priority", "f.tenant", "f.subqueue")))
+	"{in partition}", inPartition(partitionKey("$1::text", "f.priority", "f.tenant", "f.subqueue")))
 
-// Candidates reads up to Limit due jobs from each end of each range's flow.
+// Candidates reads up to Limit due jobs from each end of each range's partition.
 func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []Range) (found []Candidate, err error) {
 	args := []any{
 		channel, column(ranges, (*Range).priority), column(ranges, (*Range).tenant), column(ranges, (*Range).subqueue),
@@ -206,30 +208,30 @@ func (r *Range) priority() pgtype.Int2 { return int2(r.Priority) }
 func (r *Range) limit() pgtype.Int4    { return int4(r.Limit) }
 
 func (r *Range) tenant() pgtype.Text {
-	if r.Flow == nil {
+	if r.Partition == nil {
 		return pgtype.Text{}
 	}
-	return text(r.Flow.Tenant)
+	return text(r.Partition.Tenant)
 }
 
 func (r *Range) subqueue() pgtype.Text {
-	if r.Flow == nil {
+	if r.Partition == nil {
 		return pgtype.Text{}
 	}
-	return text(r.Flow.Subqueue)
+	return text(r.Partition.Subqueue)
 }
 
-// Backlog describes the pending jobs of a flow.
+// Backlog describes the pending jobs of a partition.
 type Backlog struct {
-	Flow
+	Partition
 	Channel   string
 	Priority  int16
 	Due       int // up to AheadCap+1; counted only for a single tenant
 	Lag       time.Duration
-	Truncated bool // later flows of this channel and priority were not read
+	Truncated bool // later partitions of this channel and priority were not read
 }
 
-// A loose index scan over the tenants from $2 to $3. The first entry of each flow is its oldest job.
+// A loose index scan over the tenants from $2 to $3. The first entry of each partition is its oldest job.
 var backlogsSQL = register(`
 with recursive walk as (
     select c.channel, p.priority, f.*, 1 as step
@@ -248,20 +250,20 @@ select w.channel, w.priority, w.tenant, w.subqueue, w.step = $5::int,
   from walk w
  cross join lateral (select case when w.waits_for = '`+WaitsForFallback+`' then ({first due}) else w.next_attempt_at end as due offset 0) oldest
  where w.tenant <= $3`,
-	"{due}", dueJobsSQL(`q.locked_at is null and `+flowOf("q")+` = `+flowOf("w"), `$4::int`),
-	"{first due}", dueJobsSQL(`q.locked_at is null and `+flowOf("q")+` = `+flowOf("w"), `1`),
+	"{due}", dueJobsSQL(`q.locked_at is null and `+partitionOf("q")+` = `+partitionOf("w"), `$4::int`),
+	"{first due}", dueJobsSQL(`q.locked_at is null and `+partitionOf("q")+` = `+partitionOf("w"), `1`),
 	"{pending jobs}", `select q.tenant, q.subqueue, q.next_attempt_at, q.waits_for from @notification_queue q where q.locked_at is null`,
 	"{first}", `and q.next_attempt_at > '-infinity' order by {key}, q.next_attempt_at limit 1`,
-	"{key}", flowOf("q"), "{walked}", flowOf("w"))
+	"{key}", partitionOf("q"), "{walked}", partitionOf("w"))
 
-// Backlogs returns the channels' flows that have pending jobs, once per priority. A nil tenant means all tenants.
+// Backlogs returns the channels' partitions that have pending jobs, once per priority. A nil tenant means all tenants.
 func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []string, tenant *string) (all []Backlog, err error) {
 	if len(channels) == 0 {
 		return nil, nil
 	}
-	args := []any{channels, "", afterAllFlows.Tenant, 0, surveyFlows}
+	args := []any{channels, "", afterAllPartitions.Tenant, 0, surveyPartitions}
 	if tenant != nil {
-		args = []any{channels, *tenant, *tenant, AheadCap + 1, surveyFlows}
+		args = []any{channels, *tenant, *tenant, AheadCap + 1, surveyPartitions}
 	}
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(backlogsSQL), args, func(row pgx.CollectableRow) error {
@@ -277,7 +279,7 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 }
 
 // Routing selects which of a channel's providers a job goes to. The zero value means the usual order. It is stored as
-// the suffix of the job's subqueue, so jobs that wait for one provider form their own flows and block no others.
+// the suffix of the job's subqueue, so jobs that wait for one provider form their own partitions and block no others.
 type Routing struct {
 	Provider string
 	// Pinned means that the provider may have accepted the job, so no other may be called. Otherwise it is only tried first.

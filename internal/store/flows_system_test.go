@@ -1,8 +1,0 @@
-package store
-
-import "testing"
-
-func TestSystemSurveyFindsDueFlowsAcrossPages(t *testing.T) {
-	t.Parallel()
-	checkSurvey(t, surveyFlows, 2)
-}

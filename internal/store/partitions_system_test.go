@@ -1,0 +1,8 @@
+package store
+
+import "testing"
+
+func TestSystemSurveyFindsDuePartitionsAcrossPages(t *testing.T) {
+	t.Parallel()
+	checkSurvey(t, surveyPartitions, 2)
+}
