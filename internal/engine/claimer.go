@@ -47,7 +47,7 @@ type claimer struct {
 type queue interface {
 	ClaimWithLock(ctx context.Context, pool *pgxpool.Pool, by store.Claimant, channels ...store.Lane) ([]store.Claimed, store.ClaimLock, error)
 	Record(ctx context.Context, pool *pgxpool.Pool, batch *store.Batch) ([]uuid.UUID, error)
-	Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *store.Partition) (store.Survey, error)
+	ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *store.Partition) (store.PartitionScan, error)
 	Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []store.Range) ([]store.Candidate, error)
 	SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c store.HoldChanges) ([]store.Hold, []store.ProbeGrant, error)
 	ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []store.Success) (int, error)
@@ -169,8 +169,8 @@ func (c *claimer) round(ctx context.Context) time.Time {
 }
 
 func (c *claimer) step(ctx context.Context, tick bool) error {
-	for _, s := range c.e.jobs.surveysDue(time.Now()) {
-		if err := c.survey(ctx, s); err != nil {
+	for _, s := range c.e.jobs.partitionScansDue(time.Now()) {
+		if err := c.partitionScan(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -218,20 +218,20 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 	return nil
 }
 
-func (c *claimer) survey(ctx context.Context, s survey) error {
+func (c *claimer) partitionScan(ctx context.Context, s partitionScan) error {
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
 	sent := time.Now()
-	found, err := c.queue.Survey(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.floor, s.from)
+	found, err := c.queue.ScanPartitions(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.floor, s.from)
 	if err != nil {
-		found = store.Survey{} // claim in order of due time, rather than let a survey that always times out stop all claims
+		found = store.PartitionScan{} // claim in order of due time, rather than let a partition scan that always times out stop all claims
 	} else if len(found.Partitions) > 0 && c.e.jobs.restricted(s.channel) {
 		c.succeeded() // there may be nothing to claim for a long time
 	}
 	if !s.floor.IsZero() {
 		signal(c.e.searchFloors)
 	}
-	c.e.jobs.applySurvey(s, found, sent, time.Now())
+	c.e.jobs.applyPartitionScan(s, found, sent, time.Now())
 	return err
 }
 

@@ -11,7 +11,7 @@ import (
 
 // An old snapshot keeps the index entries of every job claimed since it began, and a scan from the beginning must read them
 // all. That would stop the claimer for longer and longer. While such scans are slow, a background task does them instead. It
-// gives each priority a floor, which claims and surveys use in place of the beginning. Each use of the floors requests another
+// gives each priority a floor, which claims and partition scans use in place of the beginning. Each use of the floors requests another
 // search, which finds the jobs below them. An idle worker therefore searches only as often as it polls.
 
 const (

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// surveyEvery is how often a backlog is searched for new partitions when nothing wakes the worker.
-	surveyEvery = 500 * time.Millisecond
-	// Within these gaps, surveys take one part in surveyShare of the time.
-	minSurveyGap = 20 * time.Millisecond
-	maxSurveyGap = time.Second
-	surveyShare  = 10
+	// partitionScanEvery is how often a backlog is searched for new partitions when nothing wakes the worker.
+	partitionScanEvery = 500 * time.Millisecond
+	// Within these gaps, partition scans take one part in partitionScanShare of the time.
+	minPartitionScanGap = 20 * time.Millisecond
+	maxPartitionScanGap = time.Second
+	partitionScanShare  = 10
 	// maxPartitions bounds the memory of one channel and priority. Further partitions are added as others drain.
 	maxPartitions = 100_000
 	// skipCost is the pause per job moved to a subqueue, while the claims find nothing else. It keeps a backlog that is
@@ -36,12 +36,12 @@ type partitions struct {
 	turns, reached int
 	drained        map[string]int // the last turns of tenants that have left
 
-	stale       bool             // new jobs may have become due since the last survey
-	resumeAt    *store.Partition // of an unfinished survey
-	surveys     int
-	took        time.Duration
-	surveyedAt  time.Time
-	surveyAfter time.Time
+	stale     bool             // new jobs may have become due since the last partition scan
+	resumeAt  *store.Partition // of an unfinished partition scan
+	scans     int
+	took      time.Duration
+	scannedAt time.Time
+	scanAfter time.Time
 }
 
 type tenantPartitions struct {
@@ -57,7 +57,7 @@ type partition struct {
 	traits breaker.Traits
 	tenant *tenantPartitions
 	mark   store.Mark
-	seen   int // the survey that last found it
+	seen   int // the partition scan that last found it
 	// skipped is how many jobs of the last claim moved to subqueues, if most did. The next claim takes twice as many
 	// extra, to reach the jobs behind them.
 	skipped          int
@@ -95,7 +95,7 @@ func (set *partitions) add(name store.Partition) *partition {
 		}
 		set.byName[name], t.partitions = f, slices.Insert(t.partitions, at, f)
 	}
-	f.seen = set.surveys
+	f.seen = set.scans
 	return f
 }
 
@@ -126,10 +126,10 @@ func (set *partitions) toEnd(t *tenantPartitions) {
 	set.round.MoveToBack(t.element)
 }
 
-// sweep removes the partitions that were last seen before the given survey.
-func (set *partitions) sweep(survey int) {
+// sweep removes the partitions that were last seen before the given partition scan.
+func (set *partitions) sweep(partitionScan int) {
 	for _, f := range set.byName {
-		if f.seen < survey {
+		if f.seen < partitionScan {
 			set.remove(f)
 		}
 	}
@@ -146,40 +146,40 @@ func (set *partitions) first() *partition {
 	return set.round.Front().Value.(*tenantPartitions).partitions[0]
 }
 
-func (ch *channelState) needsSurvey(priority int, now time.Time) bool {
+func (ch *channelState) needsPartitionScan(priority int, now time.Time) bool {
 	ps := &ch.priorities[priority]
 	if ps.filled || ps.partitions.len() > 0 {
-		return ps.partitions.stale || ps.partitions.resumeAt != nil || now.Sub(ps.partitions.surveyedAt) >= surveyEvery
+		return ps.partitions.stale || ps.partitions.resumeAt != nil || now.Sub(ps.partitions.scannedAt) >= partitionScanEvery
 	}
 	return ps.partitions.stale && ch.restricted()
 }
 
-// survey is a search for the partitions of one channel and priority.
-type survey struct {
+// partitionScan is a search for the partitions of one channel and priority.
+type partitionScan struct {
 	channel  *channelState
 	priority int
 	floor    time.Time
 	from     *store.Partition
 }
 
-func (cj *claimedJobs) surveysDue(now time.Time) (due []survey) {
+func (cj *claimedJobs) partitionScansDue(now time.Time) (due []partitionScan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
 		for p := high; p >= low && !cj.stalled; p-- {
-			if set := &ch.priorities[p].partitions; ch.needsSurvey(p, now) && !now.Before(set.surveyAfter) {
+			if set := &ch.priorities[p].partitions; ch.needsPartitionScan(p, now) && !now.Before(set.scanAfter) {
 				set.stale = false
 				if set.resumeAt == nil {
-					set.surveys++
+					set.scans++
 				}
-				due = append(due, survey{ch, p, ch.priorities[p].floor.at, set.resumeAt})
+				due = append(due, partitionScan{ch, p, ch.priorities[p].floor.at, set.resumeAt})
 			}
 		}
 	}
 	return due
 }
 
-func (cj *claimedJobs) applySurvey(s survey, found store.Survey, sent, now time.Time) {
+func (cj *claimedJobs) applyPartitionScan(s partitionScan, found store.PartitionScan, sent, now time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	ps := &s.channel.priorities[s.priority]
@@ -191,7 +191,7 @@ func (cj *claimedJobs) applySurvey(s survey, found store.Survey, sent, now time.
 		}
 	}
 	if set.resumeAt = found.Next; set.resumeAt == nil {
-		set.sweep(set.surveys)
+		set.sweep(set.scans)
 	}
 	if set.len() == 0 && set.resumeAt == nil {
 		ps.filled, ps.credit = false, 0
@@ -202,9 +202,9 @@ func (cj *claimedJobs) applySurvey(s survey, found store.Survey, sent, now time.
 	}) {
 		ps.demand.note(len(ch.slots)-ch.slow+1, now)
 	}
-	took := min(set.took, now.Sub(sent)) // one slow survey must not delay the next
-	set.took, set.surveyedAt = now.Sub(sent), now
-	set.surveyAfter = now.Add(max(min((surveyShare-1)*took, maxSurveyGap), minSurveyGap, took))
+	took := min(set.took, now.Sub(sent)) // one slow partition scan must not delay the next
+	set.took, set.scannedAt = now.Sub(sent), now
+	set.scanAfter = now.Add(max(min((partitionScanShare-1)*took, maxPartitionScanGap), minPartitionScanGap, took))
 }
 
 // noteRestricted starts to track the partitions of jobs that were released or belong in a subqueue, and notes those whose front

@@ -310,7 +310,7 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 	return surplus
 }
 
-// nextWake returns when a rate next allows a start, or a survey or probe is due, and whether the claimer must keep ticking.
+// nextWake returns when a rate next allows a start, or a partition scan or probe is due, and whether the claimer must keep ticking.
 func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 	if at = cj.nextStart(now); !at.IsZero() {
 		signal(cj.rateLimited)
@@ -325,8 +325,8 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 			at = soonest(now, at, ch.sync.searchAt)
 		}
 		for p := low; p <= high; p++ {
-			if ch.needsSurvey(p, now) {
-				at = soonest(now, at, ch.priorities[p].partitions.surveyAfter)
+			if ch.needsPartitionScan(p, now) {
+				at = soonest(now, at, ch.priorities[p].partitions.scanAfter)
 			}
 		}
 	}

@@ -217,7 +217,7 @@ func (q *simQueue) Record(_ context.Context, _ *pgxpool.Pool, b *store.Batch) ([
 	return nil, nil
 }
 
-func (q *simQueue) Survey(_ context.Context, _ *pgxpool.Pool, channel string, priority int16, _ time.Time, _ *store.Partition) (found store.Survey, _ error) {
+func (q *simQueue) ScanPartitions(_ context.Context, _ *pgxpool.Pool, channel string, priority int16, _ time.Time, _ *store.Partition) (found store.PartitionScan, _ error) {
 	ps := &q.channels[channel].priorities[priority]
 	if len(ps.all.due()) == 0 {
 		return found, nil

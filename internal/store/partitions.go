@@ -37,22 +37,22 @@ type DuePartition struct {
 	Newest time.Time // due time of its newest due job
 }
 
-// Survey lists partitions with due jobs.
-type Survey struct {
+// PartitionScan lists partitions with due jobs.
+type PartitionScan struct {
 	Partitions []DuePartition
 	Next       *Partition // where to continue; nil if the list is complete
 }
 
 const (
-	// surveyJobs is how many due jobs are read directly. That finds every partition of a short queue without visiting the
+	// scannedJobs is how many due jobs are read directly. That finds every partition of a short queue without visiting the
 	// tenants that only have jobs for later.
-	surveyJobs = 50
-	// surveyPartitions bounds one statement. Each partition costs one or two index descents.
-	surveyPartitions = 20_000
+	scannedJobs = 50
+	// maxScannedPartitions bounds one statement. Each partition costs one or two index descents.
+	maxScannedPartitions = 20_000
 )
 
 // A loose index scan. It runs backwards because the front of a partition holds the dead entries of everything claimed so far.
-var surveySQL = register(`
+var scanPartitionsSQL = register(`
 with recursive newest as materialized (
     select q.tenant, q.subqueue, q.next_attempt_at
       from @notification_queue q
@@ -87,15 +87,15 @@ select f.tenant, f.subqueue, f.newest, f.step = $6::int
 // afterAllPartitions sorts after every valid tenant.
 var afterAllPartitions = Partition{Tenant: strings.Repeat(string(utf8.MaxRune), 17)}
 
-// Survey finds the partitions of a channel and priority that have due jobs, ignoring those before floor. from is nil or an
-// earlier Survey.Next. A partition may be listed twice, and a paused channel has none.
-func (s *Store) Survey(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *Partition) (found Survey, err error) {
+// ScanPartitions finds the partitions of a channel and priority that have due jobs, ignoring those before floor. from is nil or an
+// earlier PartitionScan.Next. A partition may be listed twice, and a paused channel has none.
+func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *Partition) (found PartitionScan, err error) {
 	if from == nil {
 		from = &afterAllPartitions
 	}
-	args := []any{channel, priority, surveyJobs, from.Tenant, from.Subqueue, surveyPartitions, lowAt(Mark{At: floor})}
+	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, lowAt(Mark{At: floor})}
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(surveySQL), args, func(row pgx.CollectableRow) error {
+		each(b, s.sql(scanPartitionsSQL), args, func(row pgx.CollectableRow) error {
 			var f DuePartition
 			var last bool
 			err := row.Scan(&f.Tenant, &f.Subqueue, timeScanner{&f.Newest}, &last)
@@ -128,7 +128,7 @@ select c.channel, p.priority, coalesce((
   from unnest($1::text[]) as c(channel) cross join unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority)`)
 
 // OldestDue returns the due time of the oldest due job of each channel and priority, or margin ago if that is earlier. It reads
-// the dead index entries before those jobs, so that claims and surveys need not. took is measured on the server, so that a slow
+// the dead index entries before those jobs, so that claims and partition scans need not. took is measured on the server, so that a slow
 // network does not look like dead entries.
 func (s *Store) OldestDue(
 	ctx context.Context, pool *pgxpool.Pool, channels []string, margin time.Duration,
@@ -261,9 +261,9 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 	if len(channels) == 0 {
 		return nil, nil
 	}
-	args := []any{channels, "", afterAllPartitions.Tenant, 0, surveyPartitions}
+	args := []any{channels, "", afterAllPartitions.Tenant, 0, maxScannedPartitions}
 	if tenant != nil {
-		args = []any{channels, *tenant, *tenant, AheadCap + 1, surveyPartitions}
+		args = []any{channels, *tenant, *tenant, AheadCap + 1, maxScannedPartitions}
 	}
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(backlogsSQL), args, func(row pgx.CollectableRow) error {

@@ -2,7 +2,7 @@ package store
 
 import "testing"
 
-func TestSystemSurveyFindsDuePartitionsAcrossPages(t *testing.T) {
+func TestSystemPartitionScanFindsDuePartitionsAcrossPages(t *testing.T) {
 	t.Parallel()
-	checkSurvey(t, surveyPartitions, 2)
+	checkPartitionScan(t, maxScannedPartitions, 2)
 }

@@ -24,13 +24,13 @@ func (b *testStore) claimRanges(limit int, ranges ...Range) ([]Claimed, uuid.UUI
 	return jobs, by.Token
 }
 
-func TestSurveyFindsDuePartitionsBehindABacklog(t *testing.T) {
+func TestPartitionScanFindsDuePartitionsBehindABacklog(t *testing.T) {
 	t.Parallel()
-	checkSurvey(t, 100, 1)
+	checkPartitionScan(t, 100, 1)
 }
 
-// checkSurvey adds the given number of tenants that have no due job.
-func checkSurvey(t *testing.T, idleTenants, wantPages int) {
+// checkPartitionScan adds the given number of tenants that have no due job.
+func checkPartitionScan(t *testing.T, idleTenants, wantPages int) {
 	b := newTestStore(t)
 	b.enqueue(200, `'big'`, `now()`)
 	b.enqueue(2, `''`, `now() + (i - 1.5) * interval '1 day'`)
@@ -38,7 +38,7 @@ func checkSurvey(t *testing.T, idleTenants, wantPages int) {
 	b.enqueue(idleTenants, `'later' || i`, `now() + interval '1 day'`)
 	tenants, pages := make(map[string]bool), 0
 	for from := (*Partition)(nil); pages == 0 || from != nil; pages++ {
-		found, err := b.store.Survey(t.Context(), b.Pool, "EMAIL", 2, time.Time{}, from)
+		found, err := b.store.ScanPartitions(t.Context(), b.Pool, "EMAIL", 2, time.Time{}, from)
 		require.NoError(t, err)
 		for _, f := range found.Partitions {
 			tenants[f.Tenant] = true

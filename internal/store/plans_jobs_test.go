@@ -220,7 +220,7 @@ func (p *planTables) partitionPlans() map[string]planned {
 			bounds: map[string]string{partition: "ROW(next_attempt_at, id) > ROW("},
 		},
 		"survey": {
-			sql: p.store.sql(surveySQL), args: []any{"EMAIL", 2, surveyJobs, afterAllPartitions.Tenant, "", surveyPartitions, lowAt(Mark{})}, walks: true,
+			sql: p.store.sql(scanPartitionsSQL), args: []any{"EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, lowAt(Mark{})}, walks: true,
 			reads: []string{"channel_states_pkey", due, partition}, bounds: map[string]string{partition: "subqueue) < "},
 		},
 		"oldest due": {

@@ -65,13 +65,13 @@ func TestSystemFloorSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
 		return oldest[1].At
 	}
 	require.WithinDuration(t, b.now(), floor(), time.Minute)
-	b.enqueue(surveyJobs, `'b'`, `now() - interval '10 minutes'`) // late commits
+	b.enqueue(scannedJobs, `'b'`, `now() - interval '10 minutes'`) // late commits
 	at := floor()
-	survey := func(floor time.Time) int {
-		return b.statementReads(surveySQL, "EMAIL", 2, surveyJobs, afterAllPartitions.Tenant, "", surveyPartitions, lowAt(Mark{At: floor}))
+	partitionScan := func(floor time.Time) int {
+		return b.statementReads(scanPartitionsSQL, "EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, lowAt(Mark{At: floor}))
 	}
-	require.Greater(t, survey(time.Time{}), deadRows)
-	require.Less(t, survey(at), 200)
+	require.Greater(t, partitionScan(time.Time{}), deadRows)
+	require.Less(t, partitionScan(at), 200)
 	for _, partition := range []*Partition{{Tenant: "a"}, nil} {
 		lanes := []Lane{{Channel: "EMAIL", Limit: 10, Ranges: []Range{{Priority: 2, Partition: partition, Floor: at, Limit: 10}}}}
 		st := map[bool]statement{false: claimSQL, true: claimPartitionsSQL}[partition != nil]
@@ -79,7 +79,7 @@ func TestSystemFloorSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
 	}
 	require.Equal(t, 10, got(b, pgx.RowTo[int], `select count(*) from @notification_queue where status = 1`), "jobs at the floor are found")
 	jobs, _ := b.claimRanges(100, Range{Priority: 2, Floor: at, Limit: 100})
-	require.Len(t, jobs, surveyJobs-10)
+	require.Len(t, jobs, scannedJobs-10)
 }
 
 func TestSystemQuotaSkipsTheDeadRowsOfASnapshot(t *testing.T) {

@@ -217,7 +217,7 @@ func (b *bundle) readEverything(what string, ids []uuid.UUID) {
 	}
 	outbox, err := b.store.Outbox(ctx, b.Pool, []int32{1})
 	check(outbox, err)
-	survey, err := b.store.Survey(ctx, b.Pool, "EMAIL", 2, time.Time{}, nil)
+	survey, err := b.store.ScanPartitions(ctx, b.Pool, "EMAIL", 2, time.Time{}, nil)
 	check(survey, err)
 }
 
