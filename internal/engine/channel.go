@@ -77,7 +77,7 @@ type priorityState struct {
 	skipped    int  // like partition.skipped
 	mark       store.Mark
 	markedAt   time.Time // by the database's clock
-	floor      floor
+	lowerBound lowerBound
 	partitions partitions
 	hooks      hookState
 

@@ -27,7 +27,7 @@ type claimedJobs struct {
 	stalled        bool // outcomes can't be written: nothing more is claimed
 	hasLongCalls   bool // some channel's calls may exceed their leases
 	random         func() float64
-	hasFloors      bool // see floors.go
+	hasLowerBounds bool // see lower_bounds.go
 
 	memory      payloadMemory
 	active      int // starting and running

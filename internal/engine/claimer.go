@@ -19,7 +19,7 @@ import (
 // Each claim continues from a mark, because before it lie the dead index entries of earlier claims, which cannot be removed
 // while any snapshot is older than them. A job that commits late lands before the mark, so a claim also starts from the
 // beginning after one that came back short and at least every second, but for at most a tenth of the time.
-// If that is slow, it starts from a floor instead; see floors.go.
+// If that is slow, it starts from a lower bound instead; see lower_bounds.go.
 type claimer struct {
 	e        *Engine
 	queue    queue
@@ -47,7 +47,7 @@ type claimer struct {
 type queue interface {
 	ClaimWithLock(ctx context.Context, pool *pgxpool.Pool, by store.Claimant, channels ...store.Lane) ([]store.Claimed, store.ClaimLock, error)
 	Record(ctx context.Context, pool *pgxpool.Pool, batch *store.Batch) ([]uuid.UUID, error)
-	ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *store.Partition) (store.PartitionScan, error)
+	ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, lowerBound time.Time, from *store.Partition) (store.PartitionScan, error)
 	Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []store.Range) ([]store.Candidate, error)
 	SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c store.HoldChanges) ([]store.Hold, []store.ProbeGrant, error)
 	ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []store.Success) (int, error)
@@ -222,14 +222,14 @@ func (c *claimer) partitionScan(ctx context.Context, s partitionScan) error {
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
 	sent := time.Now()
-	found, err := c.queue.ScanPartitions(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.floor, s.from)
+	found, err := c.queue.ScanPartitions(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.lowerBound, s.from)
 	if err != nil {
 		found = store.PartitionScan{} // claim in order of due time, rather than let a partition scan that always times out stop all claims
 	} else if len(found.Partitions) > 0 && c.e.jobs.restricted(s.channel) {
 		c.succeeded() // there may be nothing to claim for a long time
 	}
-	if !s.floor.IsZero() {
-		signal(c.e.searchFloors)
+	if !s.lowerBound.IsZero() {
+		signal(c.e.searchLowerBounds)
 	}
 	c.e.jobs.applyPartitionScan(s, found, sent, time.Now())
 	return err

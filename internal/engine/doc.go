@@ -24,7 +24,7 @@
 //
 //	claimer.go       the loop that claims due jobs
 //	partitions.go         which partitions (a tenant's jobs in one subqueue) have due jobs
-//	floors.go        where claims start while an old snapshot keeps dead index entries
+//	lower_bounds.go        where claims start while an old snapshot keeps dead index entries
 //	prefetch.go      how many jobs a channel may hold, and which to release
 //	plan.go          how one claim is divided among priorities, tenants and partitions
 //	handoff.go       jobs that a client in this process inserts as already claimed
@@ -99,7 +99,7 @@
 //
 //   - After a claim that found fewer jobs than it asked for, the next claim starts 250 ms further back.
 //   - Some claims scan from the beginning. These may take at most a tenth of the claimer's time.
-//   - An old snapshot makes that scan slow. A background task then does it instead (internal/engine/floors.go). The
+//   - An old snapshot makes that scan slow. A background task then does it instead (internal/engine/lower_bounds.go). The
 //     oldest due job that it finds becomes the lower bound for the claimer's scans. Each use of the bound requests
 //     another search, which finds jobs that have since committed below it.
 //

@@ -111,21 +111,21 @@ type ChannelConfig struct {
 
 // Engine runs one worker.
 type Engine struct {
-	cfg          Config
-	log          *slog.Logger
-	jobs         *claimedJobs
-	claimer      *claimer
-	starter      *starter
-	recorder     *recorder
-	renewer      *leaseRenewer
-	loader       loader
-	spare        chan func() // see spawn
-	newRedrive   chan struct{}
-	newSweep     chan struct{}
-	usageRead    chan struct{}
-	searchFloors chan struct{}
-	orphans      *orphan.Queue
-	counts       counters
+	cfg               Config
+	log               *slog.Logger
+	jobs              *claimedJobs
+	claimer           *claimer
+	starter           *starter
+	recorder          *recorder
+	renewer           *leaseRenewer
+	loader            loader
+	spare             chan func() // see spawn
+	newRedrive        chan struct{}
+	newSweep          chan struct{}
+	usageRead         chan struct{}
+	searchLowerBounds chan struct{}
+	orphans           *orphan.Queue
+	counts            counters
 	// launch starts a call and record queues an outcome. The simulator replaces both.
 	launch func(*Job)
 	record func(outcome)
@@ -167,7 +167,7 @@ func New(cfg Config) *Engine {
 	e.newRedrive = make(chan struct{}, 1)
 	e.newSweep = make(chan struct{}, 1)
 	e.usageRead = make(chan struct{}, 1)
-	e.searchFloors = make(chan struct{}, 1)
+	e.searchLowerBounds = make(chan struct{}, 1)
 	e.orphans = orphan.New(orphan.Config{Release: e.releaseOrphans, Random: cfg.Random})
 	return e
 }

@@ -33,7 +33,7 @@ func (e *Engine) maintain(ctx context.Context) {
 		Reservations: 2 * e.longestWindow(), Archive: e.cfg.Archive, ArchiveCall: e.archiveCall,
 	}
 	tasks := append(queue.Tasks(), keep.Tasks(db)...)
-	tasks = append(tasks, e.floorTask())
+	tasks = append(tasks, e.lowerBoundTask())
 	for _, check := range e.cfg.Checks {
 		if m, ok := check.(gate.Maintainer); ok {
 			tasks = append(tasks, m.Task(db, e.jobs.requestClaim))

@@ -156,10 +156,10 @@ func (ch *channelState) needsPartitionScan(priority int, now time.Time) bool {
 
 // partitionScan is a search for the partitions of one channel and priority.
 type partitionScan struct {
-	channel  *channelState
-	priority int
-	floor    time.Time
-	from     *store.Partition
+	channel    *channelState
+	priority   int
+	lowerBound time.Time
+	from       *store.Partition
 }
 
 func (cj *claimedJobs) partitionScansDue(now time.Time) (due []partitionScan) {
@@ -172,7 +172,7 @@ func (cj *claimedJobs) partitionScansDue(now time.Time) (due []partitionScan) {
 				if set.resumeAt == nil {
 					set.scans++
 				}
-				due = append(due, partitionScan{ch, p, ch.priorities[p].floor.at, set.resumeAt})
+				due = append(due, partitionScan{ch, p, ch.priorities[p].lowerBound.at, set.resumeAt})
 			}
 		}
 	}
@@ -249,7 +249,7 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 // rewind makes the next claim find a job that was released to its old place.
 func (ch *channelState) rewind(j *Job) {
 	ps, mark := &ch.priorities[j.Priority], j.mark().Before()
-	ps.floor.lower(mark.At)
+	ps.lowerBound.lower(mark.At)
 	f := ps.partitions.add(j.partition())
 	if f.mark.After(mark) {
 		f.mark = mark
@@ -268,7 +268,7 @@ func (cj *claimedJobs) restartPartition(j *Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	ps := &j.channel.priorities[j.Priority]
-	ps.floor.lower(j.NextAttemptAt)
+	ps.lowerBound.lower(j.NextAttemptAt)
 	ps.mark, ps.partitions.add(j.storedPartition()).mark = store.Mark{}, store.Mark{}
 }
 

@@ -143,7 +143,7 @@ func (p *channelPlan) add(r store.Range) {
 	if p.full {
 		r.Low, r.LowSince = store.Mark{}, time.Time{}
 	}
-	r.Floor = p.channel.priorities[r.Priority].floor.at
+	r.LowerBound = p.channel.priorities[r.Priority].lowerBound.at
 	p.Ranges = append(p.Ranges, r)
 }
 
@@ -364,8 +364,8 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 		if r.Partition == nil {
 			ps.advanceWhole(got, filled, p.full, lockedAt)
 			// A claim that found nothing proves nothing, because the channel may be paused.
-			if p.full && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.Floor.IsZero() && r.Floor.Equal(ps.floor.at) {
-				ps.floor.at = lockedAt.Add(-floorMargin) // the claim has left no job above the floor
+			if p.full && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.LowerBound.IsZero() && r.LowerBound.Equal(ps.lowerBound.at) {
+				ps.lowerBound.at = lockedAt.Add(-lowerBoundMargin) // the claim has left no job above the lower bound
 			}
 		} else {
 			f := ps.partitions.byName[*r.Partition]

@@ -61,8 +61,8 @@ func (cj *claimedJobs) fitBatch(now time.Time) {
 	cj.batch = cj.bounds.min
 	for _, ch := range cj.channels {
 		// Calls that hang keep their jobs while throughput falls, and must leave a place for each free slot.
-		floor := ch.batchedJobs() + cj.concurrency - cj.bounds.min
-		ch.prefetch.adjust(max(ch.recentWork(now), floor), now)
+		lowerBound := ch.batchedJobs() + cj.concurrency - cj.bounds.min
+		ch.prefetch.adjust(max(ch.recentWork(now), lowerBound), now)
 		cj.batch = min(cj.batch+ch.prefetch.jobs, cj.bounds.max)
 	}
 	for _, ch := range cj.channels {

@@ -38,23 +38,23 @@ type Lane struct {
 
 // Range requests up to Limit due jobs of one priority after a mark.
 type Range struct {
-	Priority  int16
-	Partition *Partition // nil: all partitions, in order of due time
-	Low       Mark
-	LowSince  time.Time // the Turn.At of Low; without a Partition, a newer mark of another worker replaces Low
-	Floor     time.Time // earlier jobs are skipped, even if Low is zero; see OldestDue
-	Limit     int
+	Priority   int16
+	Partition  *Partition // nil: all partitions, in order of due time
+	Low        Mark
+	LowSince   time.Time // the Turn.At of Low; without a Partition, a newer mark of another worker replaces Low
+	LowerBound time.Time // earlier jobs are skipped, even if Low is zero; see OldestDue
+	Limit      int
 }
 
 // low returns where the scan starts.
 func (r *Range) low() Mark {
-	if r.Low.At.Before(r.Floor) {
-		return Mark{At: r.Floor}
+	if r.Low.At.Before(r.LowerBound) {
+		return Mark{At: r.LowerBound}
 	}
 	return r.Low
 }
 
-// lowSince keeps other workers' marks from replacing the Floor of a scan from the beginning.
+// lowSince keeps other workers' marks from replacing the LowerBound of a scan from the beginning.
 func (r *Range) lowSince() pgtype.Timestamptz {
 	if r.Low.At.IsZero() {
 		return stored(farFuture)

@@ -87,13 +87,13 @@ select f.tenant, f.subqueue, f.newest, f.step = $6::int
 // afterAllPartitions sorts after every valid tenant.
 var afterAllPartitions = Partition{Tenant: strings.Repeat(string(utf8.MaxRune), 17)}
 
-// ScanPartitions finds the partitions of a channel and priority that have due jobs, ignoring those before floor. from is nil or an
+// ScanPartitions finds the partitions of a channel and priority that have due jobs, ignoring those before lower bound. from is nil or an
 // earlier PartitionScan.Next. A partition may be listed twice, and a paused channel has none.
-func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, floor time.Time, from *Partition) (found PartitionScan, err error) {
+func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, lowerBound time.Time, from *Partition) (found PartitionScan, err error) {
 	if from == nil {
 		from = &afterAllPartitions
 	}
-	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, lowAt(Mark{At: floor})}
+	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, lowAt(Mark{At: lowerBound})}
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(scanPartitionsSQL), args, func(row pgx.CollectableRow) error {
 			var f DuePartition

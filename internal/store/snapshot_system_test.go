@@ -55,30 +55,30 @@ func (b *testStore) statementReads(st statement, args ...any) int {
 	return b.entriesRead(func(tx pgx.Tx) { must(tx.Exec(b.t.Context(), b.store.sql(st), args...)) })
 }
 
-func TestSystemFloorSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
+func TestSystemLowerBoundSkipsTheDeadEntriesOfASnapshot(t *testing.T) {
 	t.Parallel()
 	b := underSnapshot(t)
-	floor := func() time.Time {
+	lowerBound := func() time.Time {
 		oldest, took, err := b.store.OldestDue(t.Context(), b.Pool, []string{"EMAIL"}, time.Second)
 		require.NoError(t, err)
 		require.Positive(t, took)
 		return oldest[1].At
 	}
-	require.WithinDuration(t, b.now(), floor(), time.Minute)
+	require.WithinDuration(t, b.now(), lowerBound(), time.Minute)
 	b.enqueue(scannedJobs, `'b'`, `now() - interval '10 minutes'`) // late commits
-	at := floor()
-	partitionScan := func(floor time.Time) int {
-		return b.statementReads(scanPartitionsSQL, "EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, lowAt(Mark{At: floor}))
+	at := lowerBound()
+	partitionScan := func(lowerBound time.Time) int {
+		return b.statementReads(scanPartitionsSQL, "EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, lowAt(Mark{At: lowerBound}))
 	}
 	require.Greater(t, partitionScan(time.Time{}), deadRows)
 	require.Less(t, partitionScan(at), 200)
 	for _, partition := range []*Partition{{Tenant: "a"}, nil} {
-		lanes := []Lane{{Channel: "EMAIL", Limit: 10, Ranges: []Range{{Priority: 2, Partition: partition, Floor: at, Limit: 10}}}}
+		lanes := []Lane{{Channel: "EMAIL", Limit: 10, Ranges: []Range{{Priority: 2, Partition: partition, LowerBound: at, Limit: 10}}}}
 		st := map[bool]statement{false: claimSQL, true: claimPartitionsSQL}[partition != nil]
 		require.Less(t, b.statementReads(st, claimArgs(claimant(), lanes)...), 200)
 	}
 	require.Equal(t, 10, got(b, pgx.RowTo[int], `select count(*) from @notification_queue where status = 1`), "jobs at the floor are found")
-	jobs, _ := b.claimRanges(100, Range{Priority: 2, Floor: at, Limit: 100})
+	jobs, _ := b.claimRanges(100, Range{Priority: 2, LowerBound: at, Limit: 100})
 	require.Len(t, jobs, scannedJobs-10)
 }
 

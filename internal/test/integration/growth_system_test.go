@@ -16,10 +16,10 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// slowFloorSearch makes the search for claim floors as slow on the server as an old snapshot would.
-type slowFloorSearch struct{ hook }
+// slowLowerBoundSearch makes the search for claim lower bounds as slow on the server as an old snapshot would.
+type slowLowerBoundSearch struct{ hook }
 
-func (s *slowFloorSearch) TraceBatchStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
+func (s *slowLowerBoundSearch) TraceBatchStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceBatchStartData) context.Context {
 	b := data.Batch
 	if i := slices.IndexFunc(b.QueuedQueries, func(q *pgx.QueuedQuery) bool { return strings.Contains(q.SQL, s.text) }); i >= 0 {
 		b.QueuedQueries = slices.Insert(b.QueuedQueries, i, &pgx.QueuedQuery{SQL: `select pg_sleep(0.01)`})
@@ -27,12 +27,12 @@ func (s *slowFloorSearch) TraceBatchStart(ctx context.Context, conn *pgx.Conn, d
 	return s.hook.TraceBatchStart(ctx, conn, data)
 }
 
-func TestSystemWorkerWithClaimFloorsSendsAJobThatCommitsMinutesLate(t *testing.T) {
+func TestSystemWorkerWithClaimLowerBoundsSendsAJobThatCommitsMinutesLate(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	searches := make(chan struct{}, 3)
 	pool := b.newPool(func(cfg *pgxpool.Config) {
-		cfg.ConnConfig.Tracer = &slowFloorSearch{hook{
+		cfg.ConnConfig.Tracer = &slowLowerBoundSearch{hook{
 			text: "as c(channel) cross join unnest(array[", // in oldestDueSQL
 			do: func() {
 				select {
@@ -50,7 +50,7 @@ func TestSystemWorkerWithClaimFloorsSendsAJobThatCommitsMinutesLate(t *testing.T
 		_, err = tx.Exec(t.Context(), b.sql(`update @notification_queue set next_attempt_at = now() - interval '5 minutes'`))
 		require.NoError(t, err)
 		b.startRun(worker.Run)
-		for range cap(searches) { // each use of the floors requests the next search
+		for range cap(searches) { // each use of the lower bounds requests the next search
 			select {
 			case <-searches:
 			case <-time.After(patience):

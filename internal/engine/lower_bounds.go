@@ -1,0 +1,140 @@
+package engine
+
+import (
+	"context"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/maintenance"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// An old snapshot keeps the index entries of every job claimed since it began, and a scan from the beginning must read them
+// all. That would stop the claimer for longer and longer. While such scans are slow, a background task does them instead. It
+// gives each priority a lower bound, which claims and partition scans use in place of the beginning. Each use of the lower bounds requests another
+// search, which finds the jobs below them. An idle worker therefore searches only as often as it polls.
+
+const (
+	// slowScan is the duration from which a scan is slow, not counting claimCost for each job that it claims.
+	slowScan  = 10 * time.Millisecond
+	claimCost = 50 * time.Microsecond
+	// lowerBoundMargin is how late a job can commit and still be above the lower bound.
+	lowerBoundMargin = time.Second
+	// The task takes at most one part in lowerBoundShare of the time. A job below the lower bound waits no longer than for a timing.FullLook.
+	lowerBoundShare = 8
+	// lowerBoundRetry is the pause after a search that set no lower bounds. Every claim looks slow if the database is far away.
+	lowerBoundRetry = 5 * time.Second
+	// lowerBoundPatience is the least time that the lower bounds wait for a requested search, which other tasks can delay.
+	lowerBoundPatience = time.Second
+)
+
+// lowerBound is a time before which a priority had no due job when it was last searched.
+type lowerBound struct {
+	at       time.Time // zero: there is none
+	released time.Time // the earliest job that this worker released since the search began, which it may have missed
+}
+
+// lower makes claims find a job that was released to its old place, and the jobs that were promoted ahead of it.
+func (f *lowerBound) lower(due time.Time) {
+	due = due.Add(-time.Millisecond)
+	if f.released.IsZero() || due.Before(f.released) {
+		f.released = due
+	}
+	if due.Before(f.at) {
+		f.at = due
+	}
+}
+
+// noteScan requests a search after a claim that used the lower bounds, or was slow from the beginning.
+func (c *claimer) noteScan(full bool, took time.Duration, jobs int) {
+	if c.e.jobs.usesLowerBounds() || full && took >= slowScan+time.Duration(jobs)*claimCost {
+		signal(c.e.searchLowerBounds)
+	}
+}
+
+// lowerBoundSearch is the task that sets the lower bounds.
+type lowerBoundSearch struct {
+	jobs       *claimedJobs
+	oldestDue  func(ctx context.Context, channels []string) ([]store.Oldest, time.Duration, error)
+	took, rest time.Duration // of the last search
+}
+
+func (e *Engine) lowerBoundTask() maintenance.Task {
+	s := &lowerBoundSearch{jobs: e.jobs, oldestDue: e.oldestDue}
+	return maintenance.Task{Name: "claim floors", Every: time.Hour, Step: s.step, Wake: e.searchLowerBounds}
+}
+
+func (e *Engine) oldestDue(ctx context.Context, channels []string) (oldest []store.Oldest, took time.Duration, err error) {
+	err = e.taskCall(ctx, func(ctx context.Context) (err error) {
+		oldest, took, err = e.cfg.Store.OldestDue(ctx, e.cfg.Pool, channels, lowerBoundMargin)
+		return err
+	})
+	return oldest, took, err
+}
+
+// step searches once. It then rests instead of returning a delay, which the next request would cut short.
+func (s *lowerBoundSearch) step(ctx context.Context) time.Duration {
+	overdue := time.AfterFunc(s.rest+lowerBoundPatience, func() { s.set(nil) })
+	oldest, took, err := s.oldestDue(ctx, s.jobs.beginLowerBoundSearch())
+	overdue.Stop()
+	s.took, s.rest = took, (lowerBoundShare-1)*min(took, s.took) // one stalled search must not delay the next
+	rest := s.rest
+	if err != nil || took < slowScan/2 { // the claimer logs errors that matter
+		oldest, rest = nil, lowerBoundRetry
+	}
+	s.set(oldest)
+	timing.Sleep(ctx, rest)
+	return maintenance.Idle
+}
+
+func (s *lowerBoundSearch) set(oldest []store.Oldest) {
+	if s.jobs.setLowerBounds(oldest) {
+		s.jobs.requestClaim()
+	}
+}
+
+func (cj *claimedJobs) beginLowerBoundSearch() (channels []string) {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	for _, ch := range cj.channels {
+		channels = append(channels, ch.Channel)
+		for p := low; p <= high; p++ {
+			ch.priorities[p].lowerBound.released = time.Time{}
+		}
+	}
+	return channels
+}
+
+// setLowerBounds replaces the lower bounds, or removes them if oldest is nil. It reports whether that may have uncovered a job.
+func (cj *claimedJobs) setLowerBounds(oldest []store.Oldest) (lowered bool) {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	if oldest == nil {
+		return cj.removeLowerBounds()
+	}
+	cj.hasLowerBounds = true
+	for _, o := range oldest {
+		f := &cj.byChannel[o.Channel].priorities[o.Priority].lowerBound
+		if !f.released.IsZero() && f.released.Before(o.At) {
+			o.At = f.released
+		}
+		f.at, lowered = o.At, lowered || o.At.Before(f.at)
+	}
+	return lowered
+}
+
+func (cj *claimedJobs) removeLowerBounds() (had bool) {
+	had, cj.hasLowerBounds = cj.hasLowerBounds, false
+	for _, ch := range cj.channels {
+		for p := low; p <= high; p++ {
+			ch.priorities[p].lowerBound.at = time.Time{}
+		}
+	}
+	return had
+}
+
+func (cj *claimedJobs) usesLowerBounds() bool {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	return cj.hasLowerBounds
+}
