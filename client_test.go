@@ -111,7 +111,7 @@ func releasedCursors() []releasedCursor {
 		released(policyCursor, store.PolicyKey{Category: "news"}, "bmV3cw"),
 		released(policyCursor, store.PolicyKey{Category: "news", Override: true, Tenant: "a b"}, "bmV3cyBhIGI"),
 		released(usageCursor, store.DailyUsage{Day: 20_000, Tenant: "a b", Channel: "SMS"}, "MjAyNC0xMC0wNCBTTVMgYSBi"),
-		released(markCursor, store.Mark{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
+		released(timeAndIDCursor, store.Cursor{At: time.UnixMicro(1_790_000_000_123_456).UTC(), ID: cursorID}, "AZjF8gAAcACAAAAAAAAAAQAGW_7aJ8JA"),
 		released(groupCursor, store.GroupKey{Name: "news", Tenant: "a b"}, "bmV3cwphIGI"),
 		released(limitsCursor, "a b", "YSBi"),
 		released(auditCursor, int64(1), "AAAAAAAAAAE"),

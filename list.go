@@ -502,14 +502,14 @@ func cutPage[R, K any](rows []R, limit int, f cursorFormat[K], key func(*R) K) (
 	return rows[:limit], f.encode(key(&rows[limit-1]))
 }
 
-// markCursor is the format for lists that are ordered by time and ID.
-var markCursor = cursorFormat[store.Mark]{
-	marshal: func(m store.Mark) []byte { return binary.BigEndian.AppendUint64(m.ID[:], uint64(m.At.UnixMicro())) },
-	unmarshal: func(b []byte) (m store.Mark, ok bool) {
+// timeAndIDCursor is the format for lists that are ordered by time and ID.
+var timeAndIDCursor = cursorFormat[store.Cursor]{
+	marshal: func(m store.Cursor) []byte { return binary.BigEndian.AppendUint64(m.ID[:], uint64(m.At.UnixMicro())) },
+	unmarshal: func(b []byte) (m store.Cursor, ok bool) {
 		if len(b) != len(m.ID)+8 {
 			return m, false
 		}
-		m = store.Mark{ID: uuid.UUID(b), At: time.UnixMicro(int64(binary.BigEndian.Uint64(b[len(m.ID):]))).UTC()}
+		m = store.Cursor{ID: uuid.UUID(b), At: time.UnixMicro(int64(binary.BigEndian.Uint64(b[len(m.ID):]))).UTC()}
 		return m, !m.At.IsZero() && checkTime("", m.At) == nil
 	},
 }

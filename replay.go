@@ -662,7 +662,7 @@ func (r *replay) withdrawals(ctx context.Context) error {
 	}
 	err := r.c.inTx(ctx, func(q store.Querier) error {
 		return r.c.store.EachNoticeKey(ctx, q, func(key string) {
-			ref := store.MarkRef(key)
+			ref := store.TombstoneRef(key)
 			if _, wanted := keys[ref]; wanted {
 				keys[ref] = key
 			}

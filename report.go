@@ -435,13 +435,13 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 	return f, err
 }
 
-var deliveryCursor = cursorFormat[store.DeliveryMark]{
-	marshal: func(m store.DeliveryMark) []byte { return append(m.ID[:], m.Tenant...) },
-	unmarshal: func(b []byte) (m store.DeliveryMark, ok bool) {
+var deliveryCursor = cursorFormat[store.DeliveryCursor]{
+	marshal: func(m store.DeliveryCursor) []byte { return append(m.ID[:], m.Tenant...) },
+	unmarshal: func(b []byte) (m store.DeliveryCursor, ok bool) {
 		if len(b) < len(m.ID) {
 			return m, false
 		}
-		m = store.DeliveryMark{ID: uuid.UUID(b), Tenant: string(b[len(m.ID):])}
+		m = store.DeliveryCursor{ID: uuid.UUID(b), Tenant: string(b[len(m.ID):])}
 		return m, m.ID != uuid.Nil && checkText("", m.Tenant, MaxTenantBytes) == nil
 	},
 }

@@ -394,7 +394,7 @@ func (c *Client) suppressionAddresses(text string) []string {
 // page, and next for the following one. next is empty on the last page.
 func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int, cursor string) (page []Suppression, next string, err error) {
 	filter, filterErr := ss.filter(&f)
-	before, err := markCursor.decode(cursor)
+	before, err := timeAndIDCursor.decode(cursor)
 	if err := cmp.Or(filterErr, err); err != nil {
 		return nil, "", err
 	}
@@ -409,7 +409,7 @@ func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int,
 	if err != nil {
 		return nil, "", databaseError("list suppressions", err)
 	}
-	rows, next = cutPage(rows, limit, markCursor, func(r *store.Suppression) store.Mark { return store.Mark{At: r.CreatedAt, ID: r.ID} })
+	rows, next = cutPage(rows, limit, timeAndIDCursor, func(r *store.Suppression) store.Cursor { return store.Cursor{At: r.CreatedAt, ID: r.ID} })
 	page = make([]Suppression, len(rows))
 	for i := range rows {
 		page[i] = listedSuppression(&secret, &rows[i])
@@ -489,7 +489,7 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 	if err != nil {
 		return Subscription{}, err
 	}
-	found, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Mark{}, 1)
+	found, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Cursor{}, 1)
 	return subscriptionOf(&e, len(found) > 0), databaseError("read subscription", err)
 }
 
@@ -536,7 +536,7 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 	e, err := ss.optOut(ctx, token)
 	var stored []store.Suppression
 	if err == nil {
-		stored, err = ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Mark{}, 1)
+		stored, err = ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Cursor{}, 1)
 		err = databaseError("resubscribe", err)
 	}
 	return perform(ctx, ss.c, ownTx, action[Subscription]{

@@ -260,7 +260,7 @@ func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummar
 	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.obsolete, &row.jobs}
 	err = c.query(ctx, q, historySQL, []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
 		h := row
-		h.Key, _, _ = strings.Cut(h.Key, unreachedMark)
+		h.Key, _, _ = strings.Cut(h.Key, unreachedSuffix)
 		h.At = at.Time.UTC()
 		h.RetractedAt = retracted.Time.UTC()
 		all = append(all, &h)

@@ -77,9 +77,9 @@ type addressee struct {
 	refused  []notifyq.Channel // of the contacts that a validator refused
 }
 
-// unreachedMark follows the key of a record whose user got nothing. That is not a replay, so a repeat tries the user again.
+// unreachedSuffix follows the key of a record whose user got nothing. That is not a replay, so a repeat tries the user again.
 // A checksum comes after it, so that a repeat that is skipped for other reasons gets its own record.
-const unreachedMark = "\n"
+const unreachedSuffix = "\n"
 
 func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 
@@ -89,7 +89,7 @@ func (f *fanOut) run(ctx context.Context) error {
 		return err
 	}
 	if f.q.OldSnapshot {
-		f.probeMarks()
+		f.probeTombstones()
 	}
 	err = f.addVersion(ctx)
 	if err == nil && (len(f.fresh) > 0 || f.replaces) { // expand also validates the times
@@ -238,8 +238,8 @@ func (f *fanOut) load(ctx context.Context) error {
 		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.policyZone, &f.inboxCap, &f.paused,
 		&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &earlier, &hash, &contacts, &preferences, &row.moved,
 	}
-	ids, marks := slices.Compact(slices.Sorted(slices.Values(f.n.To))), f.n.marks()
-	err := f.c.query(ctx, f.q, audienceSQL, []any{f.c.tenant, ids, f.n.Key, f.n.Category, marks[0][0], marks[1], f.n.Group}, targets, func() error {
+	ids, tombstones := slices.Compact(slices.Sorted(slices.Values(f.n.To))), f.n.tombstones()
+	err := f.c.query(ctx, f.q, audienceSQL, []any{f.c.tenant, ids, f.n.Key, f.n.Category, tombstones[0][0], tombstones[1], f.n.Group}, targets, func() error {
 		if row.ID == "" {
 			return nil
 		}
@@ -372,7 +372,7 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 			shown, scheduled = "", shown
 		}
 		channels, _ := json.Marshal(a.channels) // strings cannot fail
-		key := fmt.Sprintf("%s%s%08x", f.n.Key, unreachedMark, crc32.ChecksumIEEE(channels))
+		key := fmt.Sprintf("%s%s%08x", f.n.Key, unreachedSuffix, crc32.ChecksumIEEE(channels))
 		group := ""
 		hash := ""
 		if !a.getsNothing() {

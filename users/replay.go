@@ -173,8 +173,8 @@ select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named
        greatest(max(due_at) filter (where named), $4::timestamptz)
   from found`
 
-	olderJobsOfKeySQL = jobsOfKeySQL + ` and j.created_at < $4::timestamptz and ` + groupHashSQL
-	addNewMarksSQL    = addMarksSQL + ` returning true`
+	olderJobsOfKeySQL   = jobsOfKeySQL + ` and j.created_at < $4::timestamptz and ` + groupHashSQL
+	addNewTombstonesSQL = addTombstonesSQL + ` returning true`
 )
 
 // ReplayWithdrawal implements core.Restorer.
@@ -189,7 +189,7 @@ func (d directory) ReplayWithdrawal(ctx context.Context, e *journal.Event, w sto
 	}
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		changed = false
-		var marks columns
+		var tombstones columns
 		for _, ref := range w.Refs {
 			var cleared, cancelled, reused bool
 			var err error
@@ -205,13 +205,13 @@ func (d directory) ReplayWithdrawal(ctx context.Context, e *journal.Event, w sto
 			}
 			changed = changed || cleared || cancelled
 			if dueFrom == "" && !reused && time.Since(due.Time) < c.cfg.Retention {
-				addHashedMark(&marks, ref, w.Scope, due.Time)
+				addHashedTombstone(&tombstones, ref, w.Scope, due.Time)
 			}
 		}
-		if marks == nil {
+		if tombstones == nil {
 			return nil
 		}
-		return c.query(ctx, q, addNewMarksSQL, marks.args(c.tenant), []any{&changed}, nil)
+		return c.query(ctx, q, addNewTombstonesSQL, tombstones.args(c.tenant), []any{&changed}, nil)
 	})
 	return changed, err
 }

@@ -58,7 +58,7 @@ func (a *app) backUp() (restore func()) {
 // received returns the bodies of new events as a receiver might have them: twice, and in the wrong order.
 func (a *app) received() string {
 	by := store.Claimant{Token: uuid.New(), Worker: "relay", Lease: time.Hour}
-	events, err := core.Of(a.queue).Store.ClaimEvents(a.t.Context(), a.pool, by, store.Mark{}, 1000, 1<<20)
+	events, err := core.Of(a.queue).Store.ClaimEvents(a.t.Context(), a.pool, by, store.Cursor{}, 1000, 1<<20)
 	require.NoError(a.t, err)
 	var text strings.Builder
 	for _, e := range slices.Backward(append(events, events...)) {
@@ -445,7 +445,7 @@ func TestReplayKeepsRetractedNoticesGone(t *testing.T) {
 		require.NoError(t, err)
 	}
 	events := a.received()
-	require.NotRegexp(t, "by-|spam|never|"+strings.ReplaceAll(store.MarkRef("by-key").String(), "-", ""), events)
+	require.NotRegexp(t, "by-|spam|never|"+strings.ReplaceAll(store.TombstoneRef("by-key").String(), "-", ""), events)
 
 	restore()
 	a.notify(groupNews("newer", "spam-thread", 0, "ann"))

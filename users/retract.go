@@ -138,7 +138,7 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 	if err != nil {
 		return done, err
 	}
-	var marks columns
+	var tombstones columns
 	var key string
 	var keys []string
 	var notices, items, cleared, changed int
@@ -147,7 +147,7 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 		done.Notices += notices
 		done.Items += items
 		changed += cleared
-		addMark(&marks, key, r.Group, due.Time)
+		addTombstone(&tombstones, key, r.Group, due.Time)
 		keys = append(keys, key)
 		return nil
 	})
@@ -155,11 +155,11 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 		return done, err
 	}
 	if done.Notices == 0 && r.Key != "" {
-		addMark(&marks, r.Key, "", now)
+		addTombstone(&tombstones, r.Key, "", now)
 		keys = append(keys, r.Key)
 	}
 	if done.Notices > 0 || r.Key != "" {
-		err = c.exec(ctx, q, addMarksSQL, marks.args(c.tenant)...)
+		err = c.exec(ctx, q, addTombstonesSQL, tombstones.args(c.tenant)...)
 	}
 	if err == nil {
 		_, err = c.cancelJobs(ctx, q, &done, jobsSQL, c.tenant, name, wire.NoticeInfix)
@@ -230,35 +230,35 @@ func (c *Client) ids(ctx context.Context, q store.Querier, sql string, args ...a
 	return ids, err
 }
 
-// A mark says that a key was retracted, either in one group or in all. Like a version, it is a row of user_notices with hashes
+// A tombstone says that a key was retracted, either in one group or in all. Like a version, it is a row of user_notices with hashes
 // for its ref and key. It lasts as long as the notice's other rows.
-const addMarksSQL = `
+const addTombstonesSQL = `
 insert into @user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
 select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at::timestamptz, x.due_at::timestamptz
   from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
 on conflict (tenant, ref, key) do nothing`
 
-func addMark(marks *columns, key, group string, due time.Time) {
-	addHashedMark(marks, store.MarkRef(key), store.MarkScope(group), due)
+func addTombstone(tombstones *columns, key, group string, due time.Time) {
+	addHashedTombstone(tombstones, store.TombstoneRef(key), store.TombstoneScope(group), due)
 }
 
-func addHashedMark(marks *columns, ref, scope uuid.UUID, due time.Time) {
-	marks.add(ref.String(), hex.EncodeToString(scope[:]), due.UTC().Format(time.RFC3339Nano))
+func addHashedTombstone(tombstones *columns, ref, scope uuid.UUID, due time.Time) {
+	tombstones.add(ref.String(), hex.EncodeToString(scope[:]), due.UTC().Format(time.RFC3339Nano))
 }
 
-// marks returns the marks that would retract the notice. They have the same ref.
-func (n *Notice) marks() (marks columns) {
-	addMark(&marks, n.Key, "", time.Time{})
+// tombstones returns the tombstones that would retract the notice. They have the same ref.
+func (n *Notice) tombstones() (tombstones columns) {
+	addTombstone(&tombstones, n.Key, "", time.Time{})
 	if n.Group != "" {
-		addMark(&marks, n.Key, n.Group, time.Time{})
+		addTombstone(&tombstones, n.Key, n.Group, time.Time{})
 	}
-	return marks
+	return tombstones
 }
 
-// probeMarks causes a serialization failure if the snapshot has missed a mark, by inserting it.
-func (f *fanOut) probeMarks() {
+// probeTombstones causes a serialization failure if the snapshot has missed a tombstone, by inserting it.
+func (f *fanOut) probeTombstones() {
 	f.q.Defer(`savepoint notifyq_marks`, nil, nil)
-	f.q.Defer(f.c.qualify(addMarksSQL), f.n.marks().args(f.c.tenant), nil)
+	f.q.Defer(f.c.qualify(addTombstonesSQL), f.n.tombstones().args(f.c.tenant), nil)
 	f.q.Defer(`rollback to savepoint notifyq_marks`, nil, nil)
 	f.q.Defer(`release savepoint notifyq_marks`, nil, nil)
 }

@@ -141,7 +141,7 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 		page, err := r.Store.List(ctx, r.Pool, jobs, uuid.Max, 1, categoryScanTime)
 		var covered []store.Suppression
 		if err == nil && len(page.Jobs) > 0 && entry.Addresses != nil {
-			covered, err = r.Store.ListSuppressions(ctx, r.Pool, entry, store.Mark{}, 1)
+			covered, err = r.Store.ListSuppressions(ctx, r.Pool, entry, store.Cursor{}, 1)
 		}
 		if err != nil {
 			return "", err

@@ -75,8 +75,8 @@ type priorityState struct {
 	more       bool // the queue may have due jobs
 	filled     bool // the last claim reached its limit
 	skipped    int  // like partition.skipped
-	mark       store.Mark
-	markedAt   time.Time // by the database's clock
+	cursor     store.Cursor
+	cursorAt   time.Time // by the database's clock
 	lowerBound lowerBound
 	partitions partitions
 	hooks      hookState

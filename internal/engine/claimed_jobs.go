@@ -103,7 +103,7 @@ func (cj *claimedJobs) add(ch *channelState, jobs []*Job, now time.Time) (surplu
 	for _, j := range jobs {
 		cj.all[j] = struct{}{}
 		cj.memory.attach(j)
-		j.markHooks()
+		j.moveToHookPartition()
 		if ch.Route != nil {
 			ch.checkRouting(j, now)
 			ch.checkRetryAfter(j, now)

@@ -16,8 +16,8 @@ import (
 
 // claimer moves due jobs from the queue to claimedJobs.
 //
-// Each claim continues from a mark, because before it lie the dead index entries of earlier claims, which cannot be removed
-// while any snapshot is older than them. A job that commits late lands before the mark, so a claim also starts from the
+// Each claim continues from a cursor, because before it lie the dead index entries of earlier claims, which cannot be removed
+// while any snapshot is older than them. A job that commits late lands before the cursor, so a claim also starts from the
 // beginning after one that came back short and at least every second, but for at most a tenth of the time.
 // If that is slow, it starts from a lower bound instead; see lower_bounds.go.
 type claimer struct {

@@ -96,7 +96,7 @@ func (cj *claimedJobs) rewindTo(j *Job, due, now time.Time) {
 	defer cj.mu.Unlock()
 	j.NextAttemptAt = due
 	j.channel.rewind(j)
-	j.channel.priorities[j.Priority].markedAt = now // or the claim would continue from the shared mark
+	j.channel.priorities[j.Priority].cursorAt = now // or the claim would continue from the shared cursor
 }
 
 // withPassed returns the jobs that pass the gate.

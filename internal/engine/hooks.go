@@ -100,11 +100,11 @@ func (ch *channelState) noteFailure(j *Job, now time.Time) {
 
 func (j *Job) isUnresolved() bool { return j.unresolved }
 
-// markHooks moves j to the partition for its hooks, if it was stored elsewhere.
-func (j *Job) markHooks() {
+// moveToHookPartition moves j to the partition for its hooks, if it was stored elsewhere.
+func (j *Job) moveToHookPartition() {
 	if need := j.Hooks(); need != 0 && j.partition().Hooks() != need {
 		scope, _ := store.SplitScope(j.scope())
-		j.moveTo = j.routing().Subqueue(need.Mark(scope))
+		j.moveTo = j.routing().Subqueue(need.AppendTo(scope))
 	}
 }
 

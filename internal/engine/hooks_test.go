@@ -23,7 +23,7 @@ func TestOnlyAFailedHookCallPausesOtherPartitions(t *testing.T) {
 		"failed call":    {store.WaitsForResolve, true},
 	} {
 		j := &Job{
-			Claimed: &store.Claimed{Tenant: "acme", Subqueue: both.Mark(""), Priority: high},
+			Claimed: &store.Claimed{Tenant: "acme", Subqueue: both.Cursor(""), Priority: high},
 			verdict: gate.Verdict{Action: gate.Wait, Reason: c.reason}, resolution: &gate.Resolution{CallFailed: c.callFailed},
 		}
 		ch, own := &channelState{hooks: both}, &partition{DuePartition: store.DuePartition{Partition: j.storedPartition()}}

@@ -120,7 +120,7 @@ func (j *Job) partition() store.Partition {
 	return store.Partition{Tenant: j.Tenant, Subqueue: cmp.Or(j.moveTo, j.Subqueue)}
 }
 
-func (j *Job) mark() store.Mark { return store.Mark{At: j.NextAttemptAt, ID: j.ID} }
+func (j *Job) cursor() store.Cursor { return store.Cursor{At: j.NextAttemptAt, ID: j.ID} }
 
 func (j *Job) call(now time.Time) breaker.Call {
 	return breaker.Call{Traits: j.traits, Job: j.ID, Priority: int(j.Priority), Started: j.startedAt, Ended: now}

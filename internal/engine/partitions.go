@@ -56,7 +56,7 @@ type partition struct {
 	store.DuePartition
 	traits breaker.Traits
 	tenant *tenantPartitions
-	mark   store.Mark
+	cursor store.Cursor
 	seen   int // the partition scan that last found it
 	// skipped is how many jobs of the last claim moved to subqueues, if most did. The next claim takes twice as many
 	// extra, to reach the jobs behind them.
@@ -248,18 +248,18 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 
 // rewind makes the next claim find a job that was released to its old place.
 func (ch *channelState) rewind(j *Job) {
-	ps, mark := &ch.priorities[j.Priority], j.mark().Before()
-	ps.lowerBound.lower(mark.At)
+	ps, cursor := &ch.priorities[j.Priority], j.cursor().Before()
+	ps.lowerBound.lower(cursor.At)
 	f := ps.partitions.add(j.partition())
-	if f.mark.After(mark) {
-		f.mark = mark
+	if f.cursor.After(cursor) {
+		f.cursor = cursor
 	}
-	if j.newest && !f.searched.Before(mark.At) {
-		f.searched = mark.At.Add(-1)
+	if j.newest && !f.searched.Before(cursor.At) {
+		f.searched = cursor.At.Add(-1)
 	}
 	ps.more = true
-	if ps.mark.After(mark) {
-		ps.mark = mark
+	if ps.cursor.After(cursor) {
+		ps.cursor = cursor
 	}
 }
 
@@ -269,7 +269,7 @@ func (cj *claimedJobs) restartPartition(j *Job) {
 	defer cj.mu.Unlock()
 	ps := &j.channel.priorities[j.Priority]
 	ps.lowerBound.lower(j.NextAttemptAt)
-	ps.mark, ps.partitions.add(j.storedPartition()).mark = store.Mark{}, store.Mark{}
+	ps.cursor, ps.partitions.add(j.storedPartition()).cursor = store.Cursor{}, store.Cursor{}
 }
 
 // When the front of a partition is a broken campaign, the job that a person is waiting for is usually at its end. While calls

@@ -24,7 +24,7 @@ const (
 type channelPlan struct {
 	store.Lane
 	channel *channelState
-	full    bool // ignore the marks, to find jobs that committed late
+	full    bool // ignore the cursors, to find jobs that committed late
 	probe   *probe
 	newest  bool // see findNewest
 	serial  bool // see overlaps
@@ -96,7 +96,7 @@ func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit in
 			// From here on, a wake-up is newer than what the claim sees.
 			worthwhile, ps.more = worthwhile || ps.mayHaveDue(), false
 			a.room = min(a.room+2*ps.skipped, limit)
-			p.add(store.Range{Priority: int16(priority), Low: ps.mark, LowSince: ps.markedAt, Limit: a.room})
+			p.add(store.Range{Priority: int16(priority), Low: ps.cursor, LowSince: ps.cursorAt, Limit: a.room})
 			p.Limit = max(p.Limit, a.room)
 		}
 	}
@@ -141,7 +141,7 @@ func (cj *claimedJobs) planLowShare(p *channelPlan, limit int, now time.Time) bo
 
 func (p *channelPlan) add(r store.Range) {
 	if p.full {
-		r.Low, r.LowSince = store.Mark{}, time.Time{}
+		r.Low, r.LowSince = store.Cursor{}, time.Time{}
 	}
 	r.LowerBound = p.channel.priorities[r.Priority].lowerBound.at
 	p.Ranges = append(p.Ranges, r)
@@ -166,7 +166,7 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 			n := a.take(f.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(t.partitions)-i)))
 			quota = max(quota-n, 0)
 			if n+f.skipped > 0 {
-				p.add(store.Range{Priority: int16(a.priority), Partition: &f.Partition, Low: f.mark, Limit: n + 2*f.skipped})
+				p.add(store.Range{Priority: int16(a.priority), Partition: &f.Partition, Low: f.cursor, Limit: n + 2*f.skipped})
 				added, extra = true, extra+2*f.skipped
 			}
 		}
@@ -321,7 +321,7 @@ func (p *channelPlan) sortByPartition(jobs []*Job) {
 // rangeResult is what one range returned.
 type rangeResult struct {
 	jobs int
-	last store.Mark
+	last store.Cursor
 }
 
 // rangeResults attributes jobs, which are sorted by due time within each priority, to the plan's ranges.
@@ -342,13 +342,13 @@ func (p *channelPlan) rangeResults(jobs []*Job) []rangeResult {
 			got = byPartition[j.storedPartition()]
 		}
 		if got != nil { // nil only if the queue row was edited to disagree with its notification
-			got.jobs, got.last = got.jobs+1, j.mark()
+			got.jobs, got.last = got.jobs+1, j.cursor()
 		}
 	}
 	return results
 }
 
-// advance moves the marks and drops the partitions that have run out.
+// advance moves the cursors and drops the partitions that have run out.
 func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled bool) {
 	ch, left := p.channel, p.Limit
 	for i, got := range p.rangeResults(jobs) {
@@ -394,14 +394,14 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, full bool, locked
 	switch {
 	case got.jobs == 0: // the channel may be paused
 	case !filled && !lockedAt.IsZero():
-		ps.mark, ps.markedAt = store.Mark{At: lockedAt.Add(-lookBack)}, lockedAt
-	case (filled && full) || got.last.After(ps.mark): // a full claim that was cut short may leave more before the old mark
-		ps.mark, ps.markedAt = got.last, lockedAt
+		ps.cursor, ps.cursorAt = store.Cursor{At: lockedAt.Add(-lookBack)}, lockedAt
+	case (filled && full) || got.last.After(ps.cursor): // a full claim that was cut short may leave more before the old cursor
+		ps.cursor, ps.cursorAt = got.last, lockedAt
 	}
 }
 
 func (ps *priorityState) advancePartition(f *partition, got rangeResult, filled bool) {
-	f.mark, f.skipped = got.last, 0
+	f.cursor, f.skipped = got.last, 0
 	ps.partitions.served(f, got.jobs, filled)
 	if !filled {
 		ps.partitions.remove(f)

@@ -247,7 +247,7 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 			}
 			old, hooks := store.SplitScope(j.scope())
 			if scope := ch.restrictedScope(j, target, now); len(scope) > len(old) || (scope != "" && store.IsGroupSubqueue(old)) {
-				j.moveTo = j.routing().Subqueue(hooks.Mark(scope))
+				j.moveTo = j.routing().Subqueue(hooks.AppendTo(scope))
 			}
 			fits = fits && allowances[j.Priority].take(j.traits, target, 1) == 1
 		}

@@ -56,7 +56,7 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 	for priority := high; priority >= low; priority-- {
 		set := &ch.priorities[priority].partitions
 		add := func(scope store.Scope, f *partition) {
-			held[scope] = append(held[scope], store.Candidate{Partition: f.Partition, Mark: store.Mark{At: f.Newest}, Priority: int16(priority)})
+			held[scope] = append(held[scope], store.Candidate{Partition: f.Partition, Cursor: store.Cursor{At: f.Newest}, Priority: int16(priority)})
 		}
 		for t := range set.tenants {
 			for _, f := range t.partitions {
@@ -67,7 +67,7 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 				}
 				add(scope, f)
 				// The newest jobs are still in the main partition while claims skip past its restricted jobs.
-				if main := set.byName[store.Partition{Tenant: t.name, Subqueue: f.Hooks().Mark("")}]; main != nil && main.skipped > 0 && scope.Kind < store.ScopeTenant {
+				if main := set.byName[store.Partition{Tenant: t.name, Subqueue: f.Hooks().AppendTo("")}]; main != nil && main.skipped > 0 && scope.Kind < store.ScopeTenant {
 					add(scope, main)
 				}
 			}

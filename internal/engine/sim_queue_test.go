@@ -31,7 +31,7 @@ type simJob struct {
 	ended           string // the reason, if it ended unsent
 }
 
-func (j *simJob) mark() store.Mark { return store.Mark{At: j.NextAttemptAt, ID: j.ID} }
+func (j *simJob) cursor() store.Cursor { return store.Cursor{At: j.NextAttemptAt, ID: j.ID} }
 func (j *simJob) partition() store.Partition {
 	return store.Partition{Tenant: j.Tenant, Subqueue: j.Subqueue}
 }
@@ -41,16 +41,16 @@ func (j *simJob) expired() bool { return !j.expires.IsZero() && !j.expires.After
 // simIndex is pending jobs in order of due time.
 type simIndex []*simJob
 
-func (x simIndex) after(m store.Mark) int {
-	return sort.Search(len(x), func(i int) bool { return x[i].mark().After(m) })
+func (x simIndex) after(m store.Cursor) int {
+	return sort.Search(len(x), func(i int) bool { return x[i].cursor().After(m) })
 }
 
-func (x simIndex) due() simIndex { return x[:x.after(store.Mark{At: time.Now(), ID: uuid.Max})] }
+func (x simIndex) due() simIndex { return x[:x.after(store.Cursor{At: time.Now(), ID: uuid.Max})] }
 
-func (x simIndex) with(j *simJob) simIndex { return slices.Insert(x, x.after(j.mark()), j) }
+func (x simIndex) with(j *simJob) simIndex { return slices.Insert(x, x.after(j.cursor()), j) }
 
 func (x simIndex) without(j *simJob) simIndex {
-	i := x.after(j.mark()) - 1
+	i := x.after(j.cursor()) - 1
 	copy(x[1:], x[:i])
 	return x[1:]
 }
@@ -96,7 +96,7 @@ func (c *simChannel) held() (names []string) {
 	return names
 }
 
-// simQueue implements the store's statements in memory. It has no shared claim marks, locks or failures.
+// simQueue implements the store's statements in memory. It has no shared claim cursors, locks or failures.
 type simQueue struct {
 	channels map[string]*simChannel
 	jobs     map[uuid.UUID]*simJob
@@ -237,7 +237,7 @@ func (q *simQueue) Candidates(_ context.Context, _ *pgxpool.Pool, channel string
 			due = slices.Concat(due[:r.Limit], due[len(due)-r.Limit:])
 		}
 		for _, j := range due {
-			found = append(found, store.Candidate{Partition: *r.Partition, Mark: j.mark(), Priority: j.Priority, Recipient: j.Recipient, Tried: j.tried})
+			found = append(found, store.Candidate{Partition: *r.Partition, Cursor: j.cursor(), Priority: j.Priority, Recipient: j.Recipient, Tried: j.tried})
 		}
 	}
 	return found, nil

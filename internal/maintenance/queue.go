@@ -60,7 +60,7 @@ func (q Queue) Tasks() []Task {
 		{Name: "sweeps", Every: q.Every, Step: q.sweep, Wake: q.NewSweep},
 		{Name: "cancellations", Every: 10 * q.Every, Step: q.prune("worker.group_failed", q.Store.CancelMarked)},
 		{Name: "idle groups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneGroups)},
-		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneMarks)},
+		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneCursors)},
 		{Name: "holds", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
 		{Name: "usage log", Every: 10 * q.Every, Step: q.compactUsage(), Wake: q.UsageRead},
 		{Name: "quota reservations", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneQuotaReservations)},

@@ -16,8 +16,8 @@ import (
 // timing.FullLook.
 type claimer struct {
 	r         *Relay
-	mark      store.Mark // where the last claim ended
-	short     bool       // the last claim returned fewer events than requested
+	cursor    store.Cursor // where the last claim ended
+	short     bool         // the last claim returned fewer events than requested
 	fullScan  timing.FullLook
 	failures  int
 	retryAt   time.Time      // time of the next claim after a failure
@@ -95,10 +95,10 @@ func (c *claimer) step(ctx context.Context) bool {
 	}
 	more := len(events) == limit || size >= bytes
 	if !probe { // a probe is claimed out of order
-		c.moveMark(events, full, more)
+		c.moveCursor(events, full, more)
 	}
 	if !probe && !full && !more {
-		c.dueAlarm.Set(c.fullScan.Next()) // for events that were committed behind the mark
+		c.dueAlarm.Set(c.fullScan.Next()) // for events that were committed behind the cursor
 	}
 	c.r.inFlight.add(events, more)
 	for _, e := range events {
@@ -121,9 +121,9 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 	ctx, cancel := c.r.call(ctx)
 	defer cancel()
 	by := store.Claimant{Worker: c.r.cfg.ID, Token: uuid.New(), Lease: c.r.cfg.Lease}
-	low := c.mark
+	low := c.cursor
 	if full {
-		low = store.Mark{}
+		low = store.Cursor{}
 	}
 	sent := time.Now()
 	var rows []store.ClaimedEvent
@@ -154,17 +154,17 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 	return events, nil
 }
 
-// moveMark records where a claim ended. The mark moves back only after a full scan that reached its limit, which may
-// have left events before the old mark.
-func (c *claimer) moveMark(events []*Event, full, more bool) {
+// moveCursor records where a claim ended. The cursor moves back only after a full scan that reached its limit, which may
+// have left events before the old cursor.
+func (c *claimer) moveCursor(events []*Event, full, more bool) {
 	c.short = !more
-	var last store.Mark
+	var last store.Cursor
 	for _, e := range events {
 		if e.Due.After(last) {
 			last = e.Due
 		}
 	}
-	if !last.At.IsZero() && ((more && full) || last.After(c.mark)) {
-		c.mark = last
+	if !last.At.IsZero() && ((more && full) || last.After(c.cursor)) {
+		c.cursor = last
 	}
 }

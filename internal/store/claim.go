@@ -14,14 +14,14 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// Mark is a position in the order of due jobs.
-type Mark struct {
+// Cursor is a position in the order of due jobs.
+type Cursor struct {
 	At time.Time // zero: the beginning
 	ID uuid.UUID
 }
 
 // After reports whether m sorts after o.
-func (m Mark) After(o Mark) bool {
+func (m Cursor) After(o Cursor) bool {
 	if !m.At.Equal(o.At) {
 		return m.At.After(o.At)
 	}
@@ -36,25 +36,25 @@ type Lane struct {
 	Signals bool // also read the channel's Signals
 }
 
-// Range requests up to Limit due jobs of one priority after a mark.
+// Range requests up to Limit due jobs of one priority after a cursor.
 type Range struct {
 	Priority   int16
 	Partition  *Partition // nil: all partitions, in order of due time
-	Low        Mark
-	LowSince   time.Time // the Turn.At of Low; without a Partition, a newer mark of another worker replaces Low
+	Low        Cursor
+	LowSince   time.Time // the Turn.At of Low; without a Partition, a newer cursor of another worker replaces Low
 	LowerBound time.Time // earlier jobs are skipped, even if Low is zero; see OldestDue
 	Limit      int
 }
 
 // low returns where the scan starts.
-func (r *Range) low() Mark {
+func (r *Range) low() Cursor {
 	if r.Low.At.Before(r.LowerBound) {
-		return Mark{At: r.LowerBound}
+		return Cursor{At: r.LowerBound}
 	}
 	return r.Low
 }
 
-// lowSince keeps other workers' marks from replacing the LowerBound of a scan from the beginning.
+// lowSince keeps other workers' cursors from replacing the LowerBound of a scan from the beginning.
 func (r *Range) lowSince() pgtype.Timestamptz {
 	if r.Low.At.IsZero() {
 		return stored(farFuture)
@@ -119,9 +119,9 @@ func (j *Claimed) SetTimeZone(zone string) {
 // is not Valid without the ctid fast path; see CTIDMode.
 type RowLocation = pgtype.TID
 
-// Each range scans notification_queue_due, or its partition, from its mark up to its limit. A lane stops when it has enough,
+// Each range scans notification_queue_due, or its partition, from its cursor up to its limit. A lane stops when it has enough,
 // and an idle channel costs three index descents. The row comparison with (next_attempt_at, id) is part of the index
-// condition: without the mark, any old snapshot makes each claim scan every entry consumed since (324 ms per claim at
+// condition: without the cursor, any old snapshot makes each claim scan every entry consumed since (324 ms per claim at
 // 519,000 entries). The literal status matches the partial index. The condition is rechecked on the locked row's latest
 // version, so a job is never claimed twice.
 //
@@ -130,7 +130,7 @@ type RowLocation = pgtype.TID
 // changed between the snapshot and the lock; the next claim from the beginning finds it.
 //
 // A claim that reaches its limit stores its end position. For one second, other claims continue from there unless their
-// own marks are newer, which skips the entries that other processes have consumed.
+// own cursors are newer, which skips the entries that other processes have consumed.
 //
 // The commit must be durable: if a server crash lost the claim, its jobs would be delivered again.
 //

@@ -44,7 +44,7 @@ func (m *marking) due(second int) {
 
 func (m *marking) at(second int) time.Time { return m.start.Add(time.Duration(second) * time.Second) }
 
-// claim takes up to limit jobs, starting at an old mark (0 for none), and returns their due seconds.
+// claim takes up to limit jobs, starting at an old cursor (0 for none), and returns their due seconds.
 func (m *marking) claim(from, limit int) (seconds []int) {
 	m.t.Helper()
 	return m.claimFrom(from, time.Hour, limit)
@@ -52,9 +52,9 @@ func (m *marking) claim(from, limit int) (seconds []int) {
 
 func (m *marking) claimFrom(from int, age time.Duration, limit int) (seconds []int) {
 	m.t.Helper()
-	var low Mark
+	var low Cursor
 	if from > 0 {
-		low = Mark{At: m.at(from)}
+		low = Cursor{At: m.at(from)}
 	}
 	jobs, _, err := m.claimThrough(Range{Priority: 2, Low: low, LowSince: time.Now().Add(-age), Limit: limit})
 	require.NoError(m.t, err)
@@ -85,7 +85,7 @@ func TestClaimResumesWhereLastOneEnded(t *testing.T) {
 	require.ElementsMatch(t, []int{5, 14}, m.claim(0, 2), "a full scan skips nothing")
 }
 
-// A worker's own newer mark takes precedence over the marks that others stored earlier.
+// A worker's own newer cursor takes precedence over the cursors that others stored earlier.
 func TestWorkersOwnNewerMarkTakesPrecedence(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
@@ -96,7 +96,7 @@ func TestWorkersOwnNewerMarkTakesPrecedence(t *testing.T) {
 	require.ElementsMatch(t, []int{12}, m.claimFrom(12, 0, 1))
 }
 
-// Marks are ordered by the channel lock, however long a claim waited for a connection.
+// Cursors are ordered by the channel lock, however long a claim waited for a connection.
 func TestOnlyMarksSinceLastLockAreFollowed(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
@@ -111,7 +111,7 @@ func TestOnlyMarksSinceLastLockAreFollowed(t *testing.T) {
 	_, after, err := m.claimThrough(Range{Priority: 1, Limit: 1})
 	require.NoError(t, err)
 	m.due(5)
-	probe.Low, probe.LowSince = Mark{At: m.at(1)}, before.At
+	probe.Low, probe.LowSince = Cursor{At: m.at(1)}, before.At
 	jobs, _, err = m.claimThrough(probe)
 	require.NoError(t, err)
 	require.Equal(t, []int{13}, m.seconds(jobs), "a mark was left since")
@@ -142,7 +142,7 @@ func TestOldMarksAreNotFollowed(t *testing.T) {
 	require.ElementsMatch(t, []int{6}, m.claim(1, 1), "the server's clock went back")
 }
 
-// A queue that stays empty writes no marks, and old marks are deleted.
+// A queue that stays empty writes no marks, and old cursors are deleted.
 func TestMarksAreBoundedAndPruned(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
@@ -157,7 +157,7 @@ func TestMarksAreBoundedAndPruned(t *testing.T) {
 	m.due(12)
 	require.Len(t, m.claim(0, 1), 1)
 	prune := func() int {
-		deleted, err := m.store.PruneMarks(t.Context(), m.Pool, 10)
+		deleted, err := m.store.PruneCursors(t.Context(), m.Pool, 10)
 		require.NoError(t, err)
 		return deleted
 	}

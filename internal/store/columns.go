@@ -191,8 +191,8 @@ func fromMicros(micros int64) time.Duration {
 	return time.Duration(min(max(micros, -most), most)) * time.Microsecond
 }
 
-// lowAt returns a mark's time, or -infinity.
-func lowAt(m Mark) pgtype.Timestamptz {
+// lowAt returns a cursor's time, or -infinity.
+func lowAt(m Cursor) pgtype.Timestamptz {
 	if !m.At.After(farPast) {
 		return pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
 	}

@@ -48,8 +48,8 @@ type CountFilter struct {
 // acrossTenants reports whether the scan is ordered by tenant first, and not by creation time alone.
 func (f *CountFilter) acrossTenants() bool { return f.Tenant == nil && hasName(f.Group) }
 
-// DeliveryMark is a position in a count. Tenant is set only for a group in all tenants.
-type DeliveryMark struct {
+// DeliveryCursor is a position in a count. Tenant is set only for a group in all tenants.
+type DeliveryCursor struct {
 	Tenant string
 	ID     uuid.UUID
 }
@@ -112,7 +112,7 @@ func (f *CountFilter) scan() deliveryScan {
 	return allDeliveries
 }
 
-func (f *CountFilter) args(from DeliveryMark, entries int) []any {
+func (f *CountFilter) args(from DeliveryCursor, entries int) []any {
 	return []any{
 		pgUUID(from.ID), entries, f.Tenant, f.Group, f.Category, f.Channel, pgUUID(f.Created.start()), pgUUID(f.Created.end()),
 		from.Tenant, f.ByGroup, f.ByCategory,
@@ -122,7 +122,7 @@ func (f *CountFilter) args(from DeliveryMark, entries int) []any {
 // DeliveryPage holds the counts of a range of jobs. If More is true, the next range starts at Last.
 type DeliveryPage struct {
 	Counts map[Source]DeliveryCounts
-	Last   DeliveryMark
+	Last   DeliveryCursor
 	More   bool
 
 	lastMatch uuid.UUID
@@ -151,11 +151,11 @@ func (p *DeliveryPage) add(row pgx.CollectableRow) error {
 // afterAllTenants sorts after every tenant's name.
 var afterAllTenants = strings.Repeat(string(unicode.MaxRune), 17)
 
-// CountDeliveries counts the jobs before a mark, newest first. Pass the zero mark for the first page. It stops after about
+// CountDeliveries counts the jobs before a cursor, newest first. Pass the zero cursor for the first page. It stops after about
 // the given time, or once it has searchBatch sources.
-func (s *Store) CountDeliveries(ctx context.Context, pool *pgxpool.Pool, f CountFilter, before DeliveryMark, within time.Duration) (DeliveryPage, error) {
-	if before == (DeliveryMark{}) {
-		before = DeliveryMark{afterAllTenants, f.Created.end()}
+func (s *Store) CountDeliveries(ctx context.Context, pool *pgxpool.Pool, f CountFilter, before DeliveryCursor, within time.Duration) (DeliveryPage, error) {
+	if before == (DeliveryCursor{}) {
+		before = DeliveryCursor{afterAllTenants, f.Created.end()}
 	}
 	page := DeliveryPage{Counts: map[Source]DeliveryCounts{}, Last: before, More: true, lastMatch: before.ID}
 	for entries, began := searchBatch, time.Now(); page.More && len(page.Counts) < searchBatch; {
@@ -343,7 +343,7 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 	older, newer := make([]DeliveryPage, len(all)), make([]DeliveryPage, len(all))
 	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
 		for i := range all {
-			from := DeliveryMark{ID: all[i].lastJob} // both scans exclude their start, so move it off the job
+			from := DeliveryCursor{ID: all[i].lastJob} // both scans exclude their start, so move it off the job
 			binary.BigEndian.PutUint64(from.ID[8:], binary.BigEndian.Uint64(from.ID[8:])+1)
 			older[i].Counts, newer[i].Counts = map[Source]DeliveryCounts{}, map[Source]DeliveryCounts{}
 			each(b, s.sql(all[i].scan().older), all[i].args(from, entries), older[i].add)

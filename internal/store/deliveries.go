@@ -169,7 +169,7 @@ type ClaimedDelivery struct {
 
 // ClaimDeliveries is ClaimEvents for tenants' deliveries. It also reads their endpoints, so a relay never uses an outdated
 // URL or secret.
-func (s *Store) ClaimDeliveries(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
+func (s *Store) ClaimDeliveries(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(claimDeliveriesSQL), lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)).
@@ -250,7 +250,7 @@ type DeliveryFilter struct {
 	Endpoint string
 	States   []int32
 	Since    time.Time
-	Before   Mark      // exclusive bound on the creation time and event ID
+	Before   Cursor    // exclusive bound on the creation time and event ID
 	EventID  uuid.UUID // optional
 	Limit    int
 }
@@ -276,7 +276,7 @@ var loggedDeliverySQL = register(selectDeliveriesSQL+`
 
 // DeliveryLog returns the matching deliveries, newest first.
 func (s *Store) DeliveryLog(ctx context.Context, q Querier, f DeliveryFilter) ([]LoggedDelivery, error) {
-	st, args := deliveryLogSQL, []any{f.Endpoint, f.States, lowAt(Mark{At: f.Since}), f.Before.At, pgUUID(f.Before.ID), f.Limit}
+	st, args := deliveryLogSQL, []any{f.Endpoint, f.States, lowAt(Cursor{At: f.Since}), f.Before.At, pgUUID(f.Before.ID), f.Limit}
 	if f.EventID != uuid.Nil {
 		st, args[5] = loggedDeliverySQL, pgUUID(f.EventID)
 	}

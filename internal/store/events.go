@@ -139,12 +139,12 @@ type ClaimedEvent struct {
 	Body       []byte
 	CreatedAt  time.Time
 	ClaimedAt  time.Time
-	Due        Mark
+	Due        Cursor
 	Failures   int32
 	Delivery   *ClaimedDelivery // set by ClaimDeliveries
 }
 
-// Scans outbox_events_due from a mark, like claimSQL. next_attempt_at is set to the lease expiry, which hides the row
+// Scans outbox_events_due from a cursor, like claimSQL. next_attempt_at is set to the lease expiry, which hides the row
 // from other claims until then. An expired claim counts as a failure, to expose events that crash their relay.
 //
 // Application event bodies can be 1 MiB, so the claim also stops at a byte limit. The commit unlocks any surplus rows.
@@ -191,18 +191,18 @@ var (
 	claimNewestEventSQL = register(claimEventsTemplate, "{direction}", "desc")
 )
 
-// ClaimEvents claims up to limit due events after a mark, stopping once their bodies total maxBytes. The result is
+// ClaimEvents claims up to limit due events after a cursor, stopping once their bodies total maxBytes. The result is
 // unordered.
-func (s *Store) ClaimEvents(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
+func (s *Store) ClaimEvents(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int) ([]ClaimedEvent, error) {
 	return s.claimEvents(ctx, pool, s.sql(claimEventsSQL), by, low, limit, maxBytes)
 }
 
 // ClaimNewestEvent claims the event that fell due last, if there is one.
 func (s *Store) ClaimNewestEvent(ctx context.Context, pool *pgxpool.Pool, by Claimant) ([]ClaimedEvent, error) {
-	return s.claimEvents(ctx, pool, s.sql(claimNewestEventSQL), by, Mark{}, 1, 1)
+	return s.claimEvents(ctx, pool, s.sql(claimNewestEventSQL), by, Cursor{}, 1, 1)
 }
 
-func (s *Store) claimEvents(ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Mark, limit, maxBytes int) ([]ClaimedEvent, error) {
+func (s *Store) claimEvents(ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Cursor, limit, maxBytes int) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := pinned(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease), s.DetailedEvents).

@@ -41,7 +41,7 @@ func (b *testStore) row(id uuid.UUID) eventRow {
 		parked_reason, endpoint, last_error, failure_count from @outbox_events where id = $1`, id)
 }
 
-func (b *testStore) claim(by Claimant, low Mark, limit, maxBytes int) []ClaimedEvent {
+func (b *testStore) claim(by Claimant, low Cursor, limit, maxBytes int) []ClaimedEvent {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), waitTimeout)
 	defer cancel()
@@ -60,7 +60,7 @@ func (b *testStore) claim(by Claimant, low Mark, limit, maxBytes int) []ClaimedE
 func (b *testStore) take(limit int) (events []ClaimedEvent, token uuid.UUID) {
 	b.t.Helper()
 	token = uuid.New()
-	return b.claim(Claimant{"relay", token, time.Hour}, Mark{}, limit, 1<<20), token
+	return b.claim(Claimant{"relay", token, time.Hour}, Cursor{}, limit, 1<<20), token
 }
 
 func (b *testStore) record(batch EventBatch) []uuid.UUID {
@@ -187,7 +187,7 @@ func TestConcurrentClaimsShareTheEvents(t *testing.T) {
 	for range 4 {
 		wg.Go(func() {
 			for {
-				events, err := b.store.ClaimEvents(t.Context(), b.Pool, Claimant{"relay", uuid.New(), time.Hour}, Mark{}, 7, 1<<20)
+				events, err := b.store.ClaimEvents(t.Context(), b.Pool, Claimant{"relay", uuid.New(), time.Hour}, Cursor{}, 7, 1<<20)
 				if err != nil {
 					t.Errorf("claim: %v", err)
 				}
@@ -245,7 +245,7 @@ func TestClaimReturnsAllEventFields(t *testing.T) {
 	e.ClaimedAt = time.Time{}
 	e.Due.At = time.Time{}
 	require.Equal(t, ClaimedEvent{
-		ID: id, Topic: "order.paid", Key: "customer 7", Body: []byte("\x00\xff body"), Due: Mark{ID: id}, Failures: 5,
+		ID: id, Topic: "order.paid", Key: "customer 7", Body: []byte("\x00\xff body"), Due: Cursor{ID: id}, Failures: 5,
 	}, e)
 	row := b.row(id)
 	require.Equal(t, token, *row.Token)
@@ -287,9 +287,9 @@ func TestEventIsDueAgainWhenLeaseExpires(t *testing.T) {
 	b := newTestStore(t)
 	id, token := b.publish(1, 1)[0], uuid.New()
 	before := b.now()
-	require.Len(t, b.claim(Claimant{"relay", token, time.Hour}, Mark{}, 1, 1), 1)
+	require.Len(t, b.claim(Claimant{"relay", token, time.Hour}, Cursor{}, 1, 1), 1)
 	between(t, before, b.row(id).Next, b.now(), time.Hour)
-	require.Empty(t, b.claim(Claimant{"other", uuid.New(), time.Hour}, Mark{}, 1, 1))
+	require.Empty(t, b.claim(Claimant{"other", uuid.New(), time.Hour}, Cursor{}, 1, 1))
 
 	before = b.now()
 	_, err := b.store.RenewEvents(t.Context(), b.Pool, claimsOf(token, id), 3*time.Hour)
@@ -326,14 +326,14 @@ func TestClaimStopsAtTotalBodySizeLimit(t *testing.T) {
 	b := newTestStore(t)
 	ids := b.publish(5, 400)
 	lease := func() Claimant { return Claimant{"relay", uuid.New(), time.Hour} }
-	require.Equal(t, ids[:2], idsOf(b.claim(lease(), Mark{}, 10, 800)))
-	require.Equal(t, ids[2:3], idsOf(b.claim(lease(), Mark{}, 10, 1)), "the first always fits")
-	require.Equal(t, ids[3:], idsOf(b.claim(lease(), Mark{}, 10, 401)), "what was locked for nothing is free again")
+	require.Equal(t, ids[:2], idsOf(b.claim(lease(), Cursor{}, 10, 800)))
+	require.Equal(t, ids[2:3], idsOf(b.claim(lease(), Cursor{}, 10, 1)), "the first always fits")
+	require.Equal(t, ids[3:], idsOf(b.claim(lease(), Cursor{}, 10, 401)), "what was locked for nothing is free again")
 
 	large := append(b.publish(1, 1), b.publish(1, 1<<20)...)
 	small := b.publish(3, 1)
-	require.Equal(t, large, idsOf(b.claim(lease(), Mark{}, 10, 1000)))
-	require.Equal(t, small[:2], idsOf(b.claim(lease(), Mark{}, 2, 1000)), "and the limit holds too")
+	require.Equal(t, large, idsOf(b.claim(lease(), Cursor{}, 10, 1000)))
+	require.Equal(t, small[:2], idsOf(b.claim(lease(), Cursor{}, 2, 1000)), "and the limit holds too")
 }
 
 func TestMarkDistinguishesEventsWithEqualTimes(t *testing.T) {
@@ -342,7 +342,7 @@ func TestMarkDistinguishesEventsWithEqualTimes(t *testing.T) {
 	ids := b.publish(10, 1)
 	b.exec(`update @outbox_events set next_attempt_at = '2026-01-01 00:00:00.123456+00'`)
 	slices.SortFunc(ids, func(x, y uuid.UUID) int { return strings.Compare(x.String(), y.String()) })
-	var low Mark
+	var low Cursor
 	for _, want := range [][]uuid.UUID{ids[:4], ids[4:8], ids[8:], nil} {
 		events := b.claim(Claimant{"relay", uuid.New(), time.Hour}, low, 4, 1<<20)
 		require.Equal(t, want, idsOf(events))

@@ -38,34 +38,34 @@ func (o *Options) Hooks() (h Hooks) {
 	return h
 }
 
-// The scope of a subqueue ends with a mark for each hook that its jobs need. They are then partitions of their own, which a worker
+// The scope of a subqueue ends with a suffix for each hook that its jobs need. They are then partitions of their own, which a worker
 // can skip while its hook is missing, slow or failing.
 const (
-	resolveMark = groupScope + "u"
-	prepareMark = groupScope + "t"
+	resolveSuffix = groupScope + "u"
+	prepareSuffix = groupScope + "t"
 )
 
-// hookMarksSQL is the marks of notification n. The SQL functions enqueue and add_fallback must agree with it.
-const hookMarksSQL = `case when n.user_id is null then '' else '` + resolveMark + `' end || case when n.templated then '` + prepareMark + `' else '' end`
+// hookSuffixesSQL is the suffixes of notification n. The SQL functions enqueue and add_fallback must agree with it.
+const hookSuffixesSQL = `case when n.user_id is null then '' else '` + resolveSuffix + `' end || case when n.templated then '` + prepareSuffix + `' else '' end`
 
-// Mark adds the marks of h to a scope.
-func (h Hooks) Mark(scope string) string {
+// AppendTo adds the suffixes of h to a scope.
+func (h Hooks) AppendTo(scope string) string {
 	if h.Has(HookResolve) {
-		scope += resolveMark
+		scope += resolveSuffix
 	}
 	if h.Has(HookPrepare) {
-		scope += prepareMark
+		scope += prepareSuffix
 	}
 	return scope
 }
 
-// SplitScope is the inverse of Hooks.Mark.
-func SplitScope(marked string) (scope string, h Hooks) {
-	scope, found := strings.CutSuffix(marked, prepareMark)
+// SplitScope is the inverse of Hooks.AppendTo.
+func SplitScope(suffixed string) (scope string, h Hooks) {
+	scope, found := strings.CutSuffix(suffixed, prepareSuffix)
 	if found {
 		h |= HookPrepare
 	}
-	if scope, found = strings.CutSuffix(scope, resolveMark); found {
+	if scope, found = strings.CutSuffix(scope, resolveSuffix); found {
 		h |= HookResolve
 	}
 	return scope, h
@@ -73,8 +73,8 @@ func SplitScope(marked string) (scope string, h Hooks) {
 
 // Hooks returns the hooks that the partition's jobs need.
 func (f Partition) Hooks() Hooks {
-	marked, _ := SplitSubqueue(f.Subqueue)
-	_, h := SplitScope(marked)
+	suffixed, _ := SplitSubqueue(f.Subqueue)
+	_, h := SplitScope(suffixed)
 	return h
 }
 
@@ -103,12 +103,12 @@ type Move struct {
 
 // subqueue keeps only the parts that do not depend on the address.
 func (m *Move) subqueue() string {
-	marked, _ := SplitSubqueue(m.Job.Subqueue)
-	scope, _ := SplitScope(marked)
+	suffixed, _ := SplitSubqueue(m.Job.Subqueue)
+	scope, _ := SplitScope(suffixed)
 	if !IsGroupSubqueue(scope) {
 		scope = ""
 	}
-	return m.Job.Hooks().Mark(scope)
+	return m.Job.Hooks().AppendTo(scope)
 }
 
 var moveColumns = columns[Move]{

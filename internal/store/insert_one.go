@@ -49,7 +49,7 @@ var insertOneSQL = func() map[insertKind]statement {
 			c, parts = gatedJobColumns, []string{
 				"{materialized}", "materialized", // the group is counted before the insert
 				"{subqueue}", `coalesce($5::text, @group_subqueue(j.tenant, j.group_name))`,
-				"{its subqueue}", `(select subqueue || ` + hookMarksSQL + ` from i n)`, "{options}", ", n.digest_window_us", "{window}", digestWindowSQL,
+				"{its subqueue}", `(select subqueue || ` + hookSuffixesSQL + ` from i n)`, "{options}", ", n.digest_window_us", "{window}", digestWindowSQL,
 			}
 		}
 		all[kind] = register(insertOneTemplate, slices.Concat(parts, c.parts(6), []string{
@@ -161,7 +161,7 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 		return out, err
 	}
 	_, err = collect(ctx, q, s.sql(queueValuesSQL),
-		uniformJobColumns.scalarArgs(j, pgUUID(in.ID), in.NextAttemptAt, in.CreatedAt, optionalTime(j.ExpiresAt), j.Hooks().Mark(subqueue)), pgx.RowTo[int])
+		uniformJobColumns.scalarArgs(j, pgUUID(in.ID), in.NextAttemptAt, in.CreatedAt, optionalTime(j.ExpiresAt), j.Hooks().AppendTo(subqueue)), pgx.RowTo[int])
 	s.largeGroups.note(j, subqueue)
 	out[index] = in
 	return out, err

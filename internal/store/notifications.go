@@ -156,7 +156,7 @@ func registerInsert(c columns[NewJob], handedOff, committing string, parts ...st
 	if len(c) > len(newJobColumns) { // with options
 		options = ", n.group_name, n.digest_window_us, n.user_id, n.templated"
 		window = digestWindowSQL
-		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '') || ` + hookMarksSQL
+		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '') || ` + hookSuffixesSQL
 	}
 	rules := `null::integer`
 	if handedOff == dueNow {

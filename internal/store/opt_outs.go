@@ -98,10 +98,10 @@ func (s *Store) UserOptOuts(ctx context.Context, q Querier, f SuppressionFilter)
 	if !f.lookup() {
 		return nil, nil
 	}
-	return s.listOptOuts(ctx, q, &f, Mark{At: farFuture, ID: uuid.Max}, math.MaxInt32)
+	return s.listOptOuts(ctx, q, &f, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
 }
 
-func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter, before Mark, limit int) ([]Suppression, error) {
+func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter, before Cursor, limit int) ([]Suppression, error) {
 	st, keys := optOutsByTimeSQL, []string{}
 	switch {
 	case f.Hash != nil, f.Reason != "" && f.Reason != SuppressUnsubscribe:
@@ -123,12 +123,12 @@ func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter
 }
 
 func (s *Store) readOptOuts(
-	ctx context.Context, q Querier, st statement, keys []string, f *SuppressionFilter, before Mark, limit int,
+	ctx context.Context, q Querier, st statement, keys []string, f *SuppressionFilter, before Cursor, limit int,
 ) (all []Suppression, err error) {
 	if !f.Until.IsZero() && !f.Until.After(before.At) {
-		before = Mark{At: f.Until}
+		before = Cursor{At: f.Until}
 	}
-	args := []any{keys, f.Tenant, f.Channel, strings.ToLower(f.Category), lowAt(Mark{At: f.Since}), stored(before.At), pgUUID(before.ID), limit}
+	args := []any{keys, f.Tenant, f.Channel, strings.ToLower(f.Category), lowAt(Cursor{At: f.Since}), stored(before.At), pgUUID(before.ID), limit}
 	err = Query(ctx, q, s.sql(st), args, func(rows pgx.Rows) (err error) {
 		all, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (Suppression, error) {
 			e := Suppression{Reason: SuppressUnsubscribe, Provider: FromPreference, Source: FromPreference}
@@ -255,7 +255,7 @@ func discardRows(rows pgx.Rows) error {
 
 // HashOptOutsOf stores the opt-outs of users as hashes of their addresses. Call it before deleting their preferences or contacts.
 func (s *Store) HashOptOutsOf(ctx context.Context, q Querier, tenant string, refs ...string) error {
-	found, err := s.readOptOuts(ctx, q, optOutsByUserSQL, refs, &SuppressionFilter{Tenant: &tenant}, Mark{At: farFuture, ID: uuid.Max}, math.MaxInt32)
+	found, err := s.readOptOuts(ctx, q, optOutsByUserSQL, refs, &SuppressionFilter{Tenant: &tenant}, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
 	if err != nil {
 		return err
 	}

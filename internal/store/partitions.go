@@ -93,7 +93,7 @@ func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel 
 	if from == nil {
 		from = &afterAllPartitions
 	}
-	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, lowAt(Mark{At: lowerBound})}
+	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, lowAt(Cursor{At: lowerBound})}
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(scanPartitionsSQL), args, func(row pgx.CollectableRow) error {
 			var f DuePartition
@@ -153,7 +153,7 @@ func (s *Store) OldestDue(
 // Candidate is a due job that could probe an open circuit.
 type Candidate struct {
 	Partition
-	Mark
+	Cursor
 	Priority  int16
 	Recipient string
 	Tried     bool
@@ -195,7 +195,7 @@ func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel stri
 }
 
 // Before returns the position just before m, from which a claim finds m's job.
-func (m Mark) Before() Mark {
+func (m Cursor) Before() Cursor {
 	for i := len(uuid.Nil) - 1; i >= 0; i-- {
 		if m.ID[i]--; m.ID[i] != 0xff {
 			break
@@ -288,14 +288,14 @@ type Routing struct {
 
 // A subqueue's scope contains no "@", and a provider's name does not start with "=".
 const (
-	routingMark = "@"
-	pinMark     = "="
+	routingSeparator = "@"
+	pinnedPrefix     = "="
 )
 
 // SplitSubqueue separates a subqueue into its scope and its routing.
 func SplitSubqueue(subqueue string) (scope string, r Routing) {
-	scope, routing, _ := strings.Cut(subqueue, routingMark)
-	r.Provider, r.Pinned = strings.CutPrefix(routing, pinMark)
+	scope, routing, _ := strings.Cut(subqueue, routingSeparator)
+	r.Provider, r.Pinned = strings.CutPrefix(routing, pinnedPrefix)
 	return scope, r
 }
 
@@ -305,7 +305,7 @@ func (r Routing) Subqueue(scope string) string {
 	case r.Provider == "":
 		return scope
 	case r.Pinned:
-		return scope + routingMark + pinMark + r.Provider
+		return scope + routingSeparator + pinnedPrefix + r.Provider
 	}
-	return scope + routingMark + r.Provider
+	return scope + routingSeparator + r.Provider
 }

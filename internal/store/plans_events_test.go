@@ -22,7 +22,7 @@ func (p *planTables) eventPlans() map[string]planned {
 			bounds: map[string]string{"outbox_events_due": "ROW(next_attempt_at, id) > ROW("},
 		},
 		"claim newest": {
-			sql: p.store.sql(claimNewestEventSQL), args: []any{lowAt(Mark{}), pgUUID(uuid.Nil), 1, 1, pgUUID(uuid.New()), "w", micros(time.Minute), true},
+			sql: p.store.sql(claimNewestEventSQL), args: []any{lowAt(Cursor{}), pgUUID(uuid.Nil), 1, 1, pgUUID(uuid.New()), "w", micros(time.Minute), true},
 			reads: claimed, walks: true,
 		},
 		"erase keys":   {sql: p.store.sql(eraseEventsOfKey.outbox), args: []any{"ada@example.test", nil, nil}, reads: []string{"outbox_events_recipient"}},

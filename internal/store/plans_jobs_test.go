@@ -146,7 +146,7 @@ func (p *planTables) maintenancePlans() map[string]planned {
 			reads:  []string{policyExpiry, "notification_queue_expiry", "notification_queue_pkey", "notifications_pkey", "rate_limit_reservations_pkey", "tenant_endpoints_name", "notification_outcomes_pkey", optionsByName},
 			bounds: bounds("notification_queue_expiry", "expires_at <= statement_timestamp()"),
 		},
-		"prune marks": {sql: p.store.sql(pruneMarksSQL), args: []any{planBatch}, reads: []string{"claim_marks_last"}, walks: true},
+		"prune marks": {sql: p.store.sql(pruneCursorsSQL), args: []any{planBatch}, reads: []string{"claim_marks_last"}, walks: true},
 		"prune outcomes": {
 			sql: p.store.sql(pruneOutcomesSQL), args: []any{planBatch}, reads: []string{"outcome_minutes_pkey"},
 			bounds: bounds("outcome_minutes_pkey", "minute < "),
@@ -184,7 +184,7 @@ func (p *planTables) maintenancePlans() map[string]planned {
 			reads: []string{"delivery_reports_pkey", "outbox_events_pkey", "notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
 		},
 		"prune own events": {
-			sql: p.store.sql(pruneOwnEventsSQL), args: []any{lowAt(Mark{}), micros(time.Hour), planBatch},
+			sql: p.store.sql(pruneOwnEventsSQL), args: []any{lowAt(Cursor{}), micros(time.Hour), planBatch},
 			reads: []string{"outbox_events_published", "outbox_events_pkey"}, bounds: bounds("outbox_events_published", "published_at >= "),
 		},
 		"prune reservations": {
@@ -220,7 +220,7 @@ func (p *planTables) partitionPlans() map[string]planned {
 			bounds: map[string]string{partition: "ROW(next_attempt_at, id) > ROW("},
 		},
 		"survey": {
-			sql: p.store.sql(scanPartitionsSQL), args: []any{"EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, lowAt(Mark{})}, walks: true,
+			sql: p.store.sql(scanPartitionsSQL), args: []any{"EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, lowAt(Cursor{})}, walks: true,
 			reads: []string{"channel_states_pkey", due, partition}, bounds: map[string]string{partition: "subqueue) < "},
 		},
 		"oldest due": {

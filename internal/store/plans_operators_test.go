@@ -292,7 +292,7 @@ func (p *planTables) healthPlans() map[string]planned {
 			bounds: map[string]string{partition[0]: "subqueue) = "},
 		},
 		"hook waits": {
-			sql: p.store.sql(hookWaitsSQL), args: []any{[]string{"EMAIL"}, []int16{2}, []string{"a"}, []string{resolveMark}, hour, hookWaitSample},
+			sql: p.store.sql(hookWaitsSQL), args: []any{[]string{"EMAIL"}, []int16{2}, []string{"a"}, []string{resolveSuffix}, hour, hookWaitSample},
 			reads: partition, walks: true,
 		},
 		"stalled": {sql: p.store.sql(stalledSQL), args: []any{nil, hour, hour}, reads: []string{"notification_queue_processing"}, walks: true},

@@ -72,7 +72,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 			sorts = 1 // only of the page
 		}
 		plans[fmt.Sprint("opt-outs ", indexes)] = planned{
-			sql: sql(st), args: []any{keys, tenant, "", "", lowAt(Mark{}), stored(farFuture), pgUUID(uuid.Max), planBatch},
+			sql: sql(st), args: []any{keys, tenant, "", "", lowAt(Cursor{}), stored(farFuture), pgUUID(uuid.Max), planBatch},
 			reads: append(indexes, preferences, byAddress), sorts: sorts,
 		}
 	}
@@ -84,7 +84,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 		"users": {"users_pkey"}, "contacts": {"user_contacts_pkey"}, "preferences": {"user_preferences_pkey"}, "notices": {"user_notices_pkey"},
 	}
 	for _, step := range purgeSteps[1:] {
-		plans[step.name] = planned{sql: sql(step.sql), args: []any{tenant, lowAt(Mark{}), pgUUID(uuid.Nil), planBatch}, reads: reads[step.name]}
+		plans[step.name] = planned{sql: sql(step.sql), args: []any{tenant, lowAt(Cursor{}), pgUUID(uuid.Nil), planBatch}, reads: reads[step.name]}
 	}
 	p.check(t, "analyzed", plans)
 }

@@ -74,7 +74,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	endpoint := anID.String()
 	id := pgUUID(anID)
 	ids := uuids(p.ids())
-	start := lowAt(Mark{})
+	start := lowAt(Cursor{})
 	_, forms := p.store.forms(nil, []string{"a"}, []string{" "}, true, 0)
 	plans := map[string]planned{
 		"claim":            {sql: p.store.sql(claimDeliveriesSQL), args: []any{start, id, planBatch, 1, id, "w", 1}, reads: []string{due, key}},
@@ -154,7 +154,7 @@ func (p *planTables) addDeadRows(t *testing.T, rows int) {
 }
 
 // last returns a table's last position in claim order.
-func (p *planTables) last(t *testing.T, table string) (m Mark) {
+func (p *planTables) last(t *testing.T, table string) (m Cursor) {
 	t.Helper()
 	sql := "select next_attempt_at, id from notifyq." + table + " order by next_attempt_at desc, id desc limit 1"
 	require.NoError(t, p.pool.QueryRow(t.Context(), sql).Scan(&m.At, &m.ID))

@@ -26,7 +26,7 @@ type planTables struct {
 	events []uuid.UUID
 	filled int // by how many rows
 	// Start positions of job and event claims.
-	low, lowEvent Mark
+	low, lowEvent Cursor
 	little        bool // the tables are nearly empty, or their statistics say so
 }
 

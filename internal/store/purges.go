@@ -248,7 +248,7 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 		read = jobs
 	} else {
 		var last pgtype.UUID
-		err = tx.QueryRow(ctx, s.sql(step.sql), tenant, lowAt(Mark{At: c.at}), pgUUID(c.id), step.limit).Scan(&read, timeScanner{&c.at}, &last)
+		err = tx.QueryRow(ctx, s.sql(step.sql), tenant, lowAt(Cursor{At: c.at}), pgUUID(c.id), step.limit).Scan(&read, timeScanner{&c.at}, &last)
 		c.id = last.Bytes
 	}
 	if err != nil {

@@ -33,10 +33,10 @@ func (c *RedriveCount) Add(other RedriveCount) {
 }
 
 // selectFinishedSQL selects what a redrive copies to the queue. A job stays with a provider that may have accepted it. Earlier
-// releases store no effect, so that applies to all their dead letters. chr(64) is routingMark, which would be expanded to the schema.
+// releases store no effect, so that applies to all their dead letters. chr(64) is routingSeparator, which would be expanded to the schema.
 const selectFinishedSQL = `
     select o.id, o.tenant, o.redrive_count, o.first_attempt_at, o.last_error, o.error_code, o.provider,
-           ` + hookMarksSQL + ` || coalesce((select chr(64) || '` + pinMark + `' || a.provider from @notification_attempts a
+           ` + hookSuffixesSQL + ` || coalesce((select chr(64) || '` + pinnedPrefix + `' || a.provider from @notification_attempts a
                       where a.id = o.id and a.provider is not null and (` + unknownAttemptSQL + ` or a.effect is null and o.status = {dead_lettered})
                       order by a.id desc, a.redrive_count desc, a.number desc limit 1), '') as subqueue,
            n.channel, n.priority, n.expires_at, n.max_attempts, n.on_ambiguous

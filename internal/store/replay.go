@@ -110,20 +110,20 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 	})
 }
 
-// MarkRef returns the ref of the rows that block a retracted key.
-func MarkRef(key string) uuid.UUID { return shortHash("retracted\n" + key) }
+// TombstoneRef returns the ref of the rows that block a retracted key.
+func TombstoneRef(key string) uuid.UUID { return shortHash("retracted\n" + key) }
 
-// MarkScope tells those rows apart. The empty group stands for all.
-func MarkScope(group string) uuid.UUID { return shortHash(group) }
+// TombstoneScope tells those rows apart. The empty group stands for all.
+func TombstoneScope(group string) uuid.UUID { return shortHash(group) }
 
 func shortHash(text string) uuid.UUID {
 	sum := sha256.Sum256([]byte(text))
 	return uuid.UUID(sum[:16])
 }
 
-// markCipher turns a mark's plain hashes into keyed ones. Unlike a Pseudonym, that can be reversed with the secret, so a replay
+// tombstoneCipher turns a tombstone's plain hashes into keyed ones. Unlike a Pseudonym, that can be reversed with the secret, so a replay
 // can block a key that the backup does not have.
-func (k *Secret) markCipher() cipher.Block {
+func (k *Secret) tombstoneCipher() cipher.Block {
 	key := sha256.Sum256(append([]byte("marks\x00"), k[:]...))
 	block, _ := aes.NewCipher(key[:]) // the size is valid
 	return block
@@ -136,7 +136,7 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 		return nil
 	}
 	return s.WriteRestoreEvents(ctx, q, func(k *Secret) (events []journal.Event) {
-		block := k.markCipher()
+		block := k.tombstoneCipher()
 		keyed := func(hash uuid.UUID) string {
 			block.Encrypt(hash[:], hash[:])
 			return hex.EncodeToString(hash[:])
@@ -144,10 +144,10 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 		for some := range slices.Chunk(keys, journal.MaxNoticeHashes) {
 			e := journal.Event{Type: journal.NoticeWithdrawn, Tenant: tenant, TenantHash: k.Pseudonym(NameTenant, tenant), DueFrom: dueFrom.UTC()}
 			if group != "" {
-				e.GroupHash = keyed(MarkScope(group))
+				e.GroupHash = keyed(TombstoneScope(group))
 			}
 			for _, key := range some {
-				e.NoticeHashes = append(e.NoticeHashes, keyed(MarkRef(key)))
+				e.NoticeHashes = append(e.NoticeHashes, keyed(TombstoneRef(key)))
 			}
 			events = append(events, e)
 		}
@@ -161,9 +161,9 @@ type Withdrawal struct {
 	Refs  []uuid.UUID
 }
 
-// ReadWithdrawal returns the marks that an event stands for. ok is false if the event is damaged, or from another secret.
+// ReadWithdrawal returns the tombstones that an event stands for. ok is false if the event is damaged, or from another secret.
 func (k *Secret) ReadWithdrawal(e *journal.Event) (w Withdrawal, ok bool) {
-	block := k.markCipher()
+	block := k.tombstoneCipher()
 	ok = e.TenantHash == k.Pseudonym(NameTenant, e.Tenant)
 	plain := func(text string) uuid.UUID {
 		hash, err := uuid.Parse(text)
@@ -171,7 +171,7 @@ func (k *Secret) ReadWithdrawal(e *journal.Event) (w Withdrawal, ok bool) {
 		block.Decrypt(hash[:], hash[:])
 		return hash
 	}
-	w.Scope = MarkScope("")
+	w.Scope = TombstoneScope("")
 	if e.GroupHash != "" {
 		w.Scope = plain(e.GroupHash)
 	}

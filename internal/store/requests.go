@@ -108,14 +108,14 @@ func (s *Store) Requests(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UU
 const TopicRequestFinished = "request.finished"
 
 // The option belongs to the schema, so a worker without it must not remove it: the others may only be restarting. Instead,
-// each minute in which jobs are overdue adds a mark to worker_options, and workers with the option delete the marks. Unlike a
+// each minute in which jobs are overdue adds a row to worker_options, and workers with the option delete those rows. Unlike a
 // timestamp, a count ignores the time when all workers or the database were down.
 const (
 	// RequestEventsGrace is how long workers run without a publisher of request events before they remove the option.
 	RequestEventsGrace = time.Hour
 
 	requestEventsOnSQL = `exists (select from @worker_options w where w.name = 'request_events')`
-	isOverdueMarkSQL   = `starts_with(w.name, 'request_events overdue ')`
+	isOverdueRowSQL    = `starts_with(w.name, 'request_events overdue ')`
 	// firstFinishedSQL is NULL if finished_jobs is empty. ORDER BY selects the index.
 	firstFinishedSQL   = `(select f.finished_at from @finished_jobs f order by f.job_id limit 1)`
 	requestsOverdueSQL = `coalesce(` + firstFinishedSQL + ` < statement_timestamp() - interval '1 minute', false)`
@@ -123,16 +123,16 @@ const (
 
 var (
 	startRequestEventsSQL = register(`insert into @worker_options (name) values ('request_events') on conflict do nothing`)
-	clearOverdueMarksSQL  = register(`delete from @worker_options w where ` + isOverdueMarkSQL)
+	clearOverdueRowsSQL   = register(`delete from @worker_options w where ` + isOverdueRowSQL)
 	requestEventsStateSQL = register(`
-select ` + requestEventsOnSQL + ` and not exists (select from @worker_options w where ` + isOverdueMarkSQL + `),
+select ` + requestEventsOnSQL + ` and not exists (select from @worker_options w where ` + isOverdueRowSQL + `),
        (array(select f.job_id from @finished_jobs f order by f.job_id limit $1))[1]`)
 )
 
 // StartRequestEvents stores the option, and restarts its grace period.
 func (s *Store) StartRequestEvents(ctx context.Context, pool *pgxpool.Pool) error {
 	return pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(clearOverdueMarksSQL))
+		b.Queue(s.sql(clearOverdueRowsSQL))
 		b.Queue(s.sql(startRequestEventsSQL))
 	})
 }
@@ -162,14 +162,14 @@ func (s *Store) RequestEventsDue(ctx context.Context, pool *pgxpool.Pool) (bool,
 }
 
 var (
-	markOverdueSQL = register(`
+	addOverdueRowSQL = register(`
 with mark as materialized (
     select 'request_events overdue ' || floor(extract(epoch from statement_timestamp()) / 60)::bigint as name where ` + requestEventsOnSQL + `
 )
 insert into @worker_options (name) select name from mark on conflict do nothing`)
 	stopRequestEventsSQL = register(`
 delete from @worker_options o
- where starts_with(o.name, 'request_events') and (select count(*) from @worker_options w where ` + isOverdueMarkSQL + `) > $1::bigint`)
+ where starts_with(o.name, 'request_events') and (select count(*) from @worker_options w where ` + isOverdueRowSQL + `) > $1::bigint`)
 	dropFinishedSQL = register(`
 with mine as materialized (
     select f.job_id, f.finished_at from @finished_jobs f where not ` + requestEventsOnSQL + ` order by f.job_id limit $1 for update skip locked
@@ -181,7 +181,7 @@ delete from @finished_jobs f using mine where f.job_id = any(array[mine.job_id])
 // Without the option, it deletes up to limit rows of finished_jobs. Call it only if SweepFleet found overdue jobs.
 func (s *Store) ExpireRequestEvents(ctx context.Context, pool *pgxpool.Pool, limit int) (stopped bool, deleted int, err error) {
 	err = pinned(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(markOverdueSQL))
+		b.Queue(s.sql(addOverdueRowSQL))
 		b.Queue(s.sql(stopRequestEventsSQL), int64(RequestEventsGrace/time.Minute)).Exec(func(tag pgconn.CommandTag) error {
 			stopped = tag.RowsAffected() > 0
 			return nil

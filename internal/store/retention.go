@@ -385,7 +385,7 @@ func (s *Store) PruneOwnEvents(ctx context.Context, pool *pgxpool.Pool, from tim
 // deleted, which an old snapshot keeps.
 func pruneFrom(ctx context.Context, pool *pgxpool.Pool, sql string, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
 	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, lowAt(Mark{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
+		b.Queue(sql, lowAt(Cursor{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
 			return row.Scan(&deleted, timeScanner{&last})
 		})
 	})
@@ -420,9 +420,9 @@ func (s *Store) PruneReservations(ctx context.Context, pool *pgxpool.Pool, after
 	return s.prune(ctx, pool, s.sql(pruneReservationsSQL), after, keep, limit)
 }
 
-// Marks are useful for one second; see claimSQL. Rows are matched on the whole key, because without statistics
+// Cursors are useful for one second; see claimSQL. Rows are matched on the whole key, because without statistics
 // PostgreSQL 14 searched by channel alone.
-var pruneMarksSQL = register(`
+var pruneCursorsSQL = register(`
 with old as materialized (
     select o.channel, o.priority, o.marked_at, o.id from @claim_marks o
      where o.marked_at < statement_timestamp() - interval '1 minute' limit $1
@@ -431,9 +431,9 @@ delete from @claim_marks m using old o
  where (m.channel, m.priority, m.marked_at, m.id) >= (o.channel, o.priority, o.marked_at, o.id)
    and (m.channel, m.priority, m.marked_at, m.id) <= (o.channel, o.priority, o.marked_at, o.id)`)
 
-// PruneMarks deletes up to limit obsolete claim marks.
-func (s *Store) PruneMarks(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
-	return deleteUpTo(ctx, pool, s.sql(pruneMarksSQL), limit)
+// PruneCursors deletes up to limit obsolete claim cursors.
+func (s *Store) PruneCursors(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
+	return deleteUpTo(ctx, pool, s.sql(pruneCursorsSQL), limit)
 }
 
 func deleteUpTo(ctx context.Context, pool *pgxpool.Pool, sql string, limit int) (deleted int, err error) {

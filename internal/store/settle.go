@@ -180,7 +180,7 @@ func (s *Store) Settle(ctx context.Context, tx Querier, jobs []Settlement) (prov
 
 // A report does not name an attempt, so it clears only a job's single unknown one, and only if that began before the report
 // arrived and no later one had. A job's first attempt always did, although its stored start is late by the time that recording
-// it took. That also ends the job's pin to its provider. chr(64) is routingMark.
+// it took. That also ends the job's pin to its provider. chr(64) is routingSeparator.
 var dropAttemptsSQL = register(`
 with cleared as materialized (
     select x.id
@@ -201,7 +201,7 @@ with cleared as materialized (
     update @notification_attempts a set effect = 'dropped' from cleared c where a.id = any(array[c.id]) and `+unknownAttemptSQL+`
     returning a.id
 ), finished as (`+noteFinishedSQL+`)
-select count(*) from gone`, "{pin}", pinMark)
+select count(*) from gone`, "{pin}", pinnedPrefix)
 
 // DropAttempts applies the jobs' stored reports of the kind dropped to their attempts.
 func (s *Store) DropAttempts(ctx context.Context, tx Querier, jobs []uuid.UUID) error {

@@ -133,7 +133,7 @@ select count(*)
    and (q.status = {processing} or q.channel || ' ' || (q.priority = {high})::text || ' ' || q.tenant <> all($3::text[])
         and q.channel || ' ' || (q.priority = {high})::text || ' ' || chr(10) <> all($3::text[])
         and not exists (select from @tenant_limits l where l.tenant = q.tenant and l.paused_at is not null)
-        and ($4::boolean or strpos(q.subqueue, '` + resolveMark + `') = 0) and ($5::boolean or strpos(q.subqueue, '` + prepareMark + `') = 0))
+        and ($4::boolean or strpos(q.subqueue, '` + resolveSuffix + `') = 0) and ($5::boolean or strpos(q.subqueue, '` + prepareSuffix + `') = 0))
     or q.status = {pending} and exists (select from @notifications n where n.id = q.id and not ` + jobUnexpiredSQL + `)
     or exists (select from @groups g where g.sweep_after is not null)`)
 

@@ -408,9 +408,9 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 
 // ListSuppressions returns up to limit entries, including users' opt-outs, newest first. before is the CreatedAt and ID of the
 // previous page's last entry, or zero.
-func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f SuppressionFilter, before Mark, limit int) (page []Suppression, err error) {
-	if before == (Mark{}) {
-		before = Mark{At: farFuture, ID: uuid.Max}
+func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f SuppressionFilter, before Cursor, limit int) (page []Suppression, err error) {
+	if before == (Cursor{}) {
+		before = Cursor{At: farFuture, ID: uuid.Max}
 	}
 	source, args, err := s.suppressionSource(ctx, pool, &f, stored(before.At), pgUUID(before.ID), limit)
 	if err != nil {

@@ -255,7 +255,7 @@ func quotaArgs(quotas []quotaRead, full bool) []any {
 	args := []any{
 		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Tenant) }),
 		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Channel) }),
-		column(quotas, func(q *quotaRead) pgtype.Timestamptz { return lowAt(Mark{At: q.Since}) }),
+		column(quotas, func(q *quotaRead) pgtype.Timestamptz { return lowAt(Cursor{At: q.Since}) }),
 		column(quotas, func(q *quotaRead) pgtype.UUID { return pgUUID(firstUsageID(q.Since)) }),
 		column(quotas, func(q *quotaRead) pgtype.Int4 { return int4(q.firstJob) }),
 		column(quotas, func(q *quotaRead) pgtype.Int4 { return int4(q.lastJob) }),

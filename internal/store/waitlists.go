@@ -43,12 +43,12 @@ func WaitlistKey(j *Claimed) uuid.UUID {
 	return uuid.UUID(sum[:16])
 }
 
-// waitlistMark is the fraction of a second that marks the end of a waitlist. Workers of 0.3.0 would misread a new value of
+// waitlistEndFraction is the fraction of a second that marks the end of a waitlist. Workers of 0.3.0 would misread a new value of
 // waits_for.
-const waitlistMark = 999_983 * time.Microsecond
+const waitlistEndFraction = 999_983 * time.Microsecond
 
 // IsWaitlistEnd reports whether a job that waits for a category limit is on a waitlist, given its due time.
-func IsWaitlistEnd(due time.Time) bool { return time.Duration(due.Nanosecond()) == waitlistMark }
+func IsWaitlistEnd(due time.Time) bool { return time.Duration(due.Nanosecond()) == waitlistEndFraction }
 
 // nextCheckSQL is the due time of job q, or the next opening of its limit if the job is on a waitlist. It must agree with
 // IsWaitlistEnd, which spares other jobs the lookups.
@@ -106,7 +106,7 @@ func (s *Store) AddToWaitlists(ctx context.Context, pool *pgxpool.Pool, all []Wa
 	return pinned(ctx, pool, func(b *pgx.Batch) {
 		for _, w := range all {
 			details := fmt.Sprintf(waitlistFormat, w.Channel, w.Priority, w.Batch, w.Last)
-			b.Queue(s.sql(openWaitlistSQL), pgUUID(w.Key), pgUUID(w.First), details, w.End.Truncate(time.Second).Add(waitlistMark))
+			b.Queue(s.sql(openWaitlistSQL), pgUUID(w.Key), pgUUID(w.First), details, w.End.Truncate(time.Second).Add(waitlistEndFraction))
 			b.Queue(s.sql(joinWaitlistSQL), pgUUID(w.Key), uuids(w.IDs), w.WaitsFor)
 		}
 	})

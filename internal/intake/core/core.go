@@ -78,7 +78,7 @@ type Restorer interface {
 	// ReplayPreference reports whether the event was newer than the user's stored choice.
 	ReplayPreference(ctx context.Context, id string, e *journal.Event) (bool, error)
 	ReplayErasure(ctx context.Context, tenant, id string, by store.By) error
-	// ReplayWithdrawal reports whether it changed anything. keys has the known keys by their store.MarkRef.
+	// ReplayWithdrawal reports whether it changed anything. keys has the known keys by their store.TombstoneRef.
 	ReplayWithdrawal(ctx context.Context, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (bool, error)
 	// ReplayRemoval removes a contact unless it was registered after at.
 	ReplayRemoval(ctx context.Context, k store.Contact, at time.Time) (bool, error)

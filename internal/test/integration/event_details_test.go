@@ -32,7 +32,7 @@ func (b *bundle) failWithEvent() uuid.UUID {
 func (b *bundle) attemptEvent(detailed bool) string {
 	s := store.New(b.Schema, store.Guards{})
 	s.DetailedEvents = detailed
-	events, err := s.ClaimEvents(b.t.Context(), b.Pool, store.Claimant{Worker: "r", Token: uuid.New()}, store.Mark{}, 10, 1)
+	events, err := s.ClaimEvents(b.t.Context(), b.Pool, store.Claimant{Worker: "r", Token: uuid.New()}, store.Cursor{}, 10, 1)
 	require.NoError(b.t, err)
 	require.Len(b.t, events, 1)
 	return string(events[0].Body)

@@ -59,7 +59,7 @@ func TestEveryFinalStatusWritesOneEventWithTheSpecifiedBody(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	ends := everyEnd(b, true)
-	events, err := b.store.ClaimEvents(t.Context(), b.Pool, store.Claimant{Worker: "r", Token: uuid.New(), Lease: time.Minute}, store.Mark{}, 100, 1)
+	events, err := b.store.ClaimEvents(t.Context(), b.Pool, store.Claimant{Worker: "r", Token: uuid.New(), Lease: time.Minute}, store.Cursor{}, 100, 1)
 	require.NoError(t, err)
 	byJob := make(map[uuid.UUID]store.ClaimedEvent)
 	for _, e := range events {

@@ -54,7 +54,7 @@ func (r *runner) checkRestore(ctx context.Context) (found []violation, err error
 	if err := r.stop(); err != nil {
 		return nil, err
 	}
-	events, err := r.store.ClaimEvents(ctx, r.db.Pool, store.Claimant{Token: uuid.New(), Worker: "relay", Lease: time.Hour}, store.Mark{}, 10_000, 1<<24)
+	events, err := r.store.ClaimEvents(ctx, r.db.Pool, store.Claimant{Token: uuid.New(), Worker: "relay", Lease: time.Hour}, store.Cursor{}, 10_000, 1<<24)
 	var bodies bytes.Buffer
 	for _, e := range events {
 		bodies.Write(e.Body)
