@@ -25,9 +25,9 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/fallback"
-	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/redrive"
 	"github.com/notifyq/notifyq/internal/policy/resolve"
 	"github.com/notifyq/notifyq/internal/policy/retrytime"
@@ -54,11 +54,11 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	case errors.As(err, &snooze):
 		delay := min(max(time.Until(snooze.until), time.Second), Horizon)
-		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Wait, Reason: store.WaitsForSnooze, Delay: delay}}
+		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Wait, Reason: store.WaitsForSnooze, Delay: delay}}
 	case errors.As(err, &skip) && j.Sensitive:
-		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Cancel, Reason: "skipped"}}
+		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: "skipped"}}
 	case errors.As(err, &skip):
-		return engine.Prepared{Verdict: gate.Verdict{Action: gate.Cancel, Reason: skip.reason}}
+		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: skip.reason}}
 	case err != nil:
 	case d.Recipient != given.Recipient || d.Channel != given.Channel || d.Tenant != given.Tenant || d.Key != given.Key:
 		err = Permanent(errors.New("the hook must change only the payload")) // limits were applied to the stored values
@@ -144,8 +144,8 @@ func isLink(link string) bool {
 	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && len(link) <= maxLinkBytes && !strings.ContainsFunc(link, unsafe)
 }
 
-// checks returns the stored rules of the pre-send gate, in the order in which they apply.
-func (w *Worker) checks(cfg *engine.Config) gate.Checks {
+// checks returns the stored rules of the pre-send checks, in the order in which they apply.
+func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 	pool, suppressions := cfg.Pool, suppression.Check{
 		Store: w.store, Pool: cfg.AdmitPool, Canonical: address.Canonical, International: w.international,
 		Logger: w.log, WarnedAt: new(atomic.Pointer[time.Time]),
@@ -155,7 +155,7 @@ func (w *Worker) checks(cfg *engine.Config) gate.Checks {
 		UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: w.linkAddress, DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
 	w.hooks.Categories, w.hooks.Canonical = categories, address.Canonical
-	checks := gate.Checks{
+	checks := presend.Checks{
 		category.ExpiryCheck{Categories: categories},
 		w.reportCheck(pool),
 		group.Check{Store: w.store, Pool: pool},
@@ -421,7 +421,7 @@ const (
 		"Make the gateway deduplicate by Idempotency-Key, and set PROVIDER_URL_DEDUPLICATES or ProviderConfig.Deduplicates."
 )
 
-// resultOf is engineResult with the copies that the gate dropped and the addresses to suppress.
+// resultOf is engineResult with the copies that the pre-send checks dropped and the addresses to suppress.
 func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, err error) engine.Result {
 	if err == nil && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
 		warning := store.WarningNoLink

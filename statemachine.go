@@ -12,7 +12,7 @@ const (
 	StatusSent         Status = "SENT"          // the provider accepted it
 	StatusFailed       Status = "FAILED"        // the provider returned a permanent error, or the job expired
 	StatusDeadLettered Status = "DEAD_LETTERED" // retries are exhausted, or the outcome is unknown under AmbiguousPark
-	StatusCancelled    Status = "CANCELLED"     // cancelled by a caller, an operator or the pre-send gate
+	StatusCancelled    Status = "CANCELLED"     // cancelled by a caller, an operator or the pre-send checks
 )
 
 // statuses maps stored status numbers to statuses.
@@ -42,7 +42,7 @@ var automaticTransitions = map[Status][]Status{
 		StatusSent,         // accepted by the provider
 		StatusFailed,       // permanent error or expiry
 		StatusDeadLettered, // no attempt is left, or none is allowed after an unknown outcome
-		StatusCancelled,    // stopped by the pre-send gate, added to a digest, or cancelled during this claim
+		StatusCancelled,    // stopped by the pre-send checks, added to a digest, or cancelled during this claim
 	},
 }
 

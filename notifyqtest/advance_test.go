@@ -104,7 +104,7 @@ func TestRunDueExpiresJobsAndSendsTheirFallbacks(t *testing.T) {
 	require.Equal(t, notifyq.ReasonExpired, w.job(id).Reason)
 }
 
-// The gate postpones a fallback if another transaction, such as the expiry, has locked its primary.
+// The pre-send checks postpone a fallback if another transaction, such as the expiry, has locked its primary.
 func TestRunDueWaitsForAFallbackThatIsCheckedAgain(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
@@ -194,7 +194,7 @@ func TestSystemLockedItemDelaysOnlyItsOwnDigest(t *testing.T) {
 		require.NoError(t, err)
 	})
 	require.Equal(t, "55P03", store.Code(err))
-	require.Equal(t, gate.Done, jobs[0].Action)
-	require.Equal(t, gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest, Delay: time.Second}, jobs[1].Verdict)
-	require.Equal(t, gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest}, jobs[2].Verdict)
+	require.Equal(t, presend.Done, jobs[0].Action)
+	require.Equal(t, presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest, Delay: time.Second}, jobs[1].Verdict)
+	require.Equal(t, presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest}, jobs[2].Verdict)
 }

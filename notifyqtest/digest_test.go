@@ -19,7 +19,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/digest"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -60,15 +60,15 @@ func (w *world) scheduleItems(n int, change change) (keys []string) {
 	return keys
 }
 
-// claimItem claims one due item as another worker would, and returns a function that takes it through the gate.
-func (w *world) claimItem() func() (gate.Action, error) {
+// claimItem claims one due item as another worker would, and returns a function that takes it through the pre-send checks.
+func (w *world) claimItem() func() (presend.Action, error) {
 	s, by := store.New(w.Schema, store.Guards{}), store.Claimant{Worker: "other", Token: uuid.New(), Lease: time.Minute}
 	claimed, err := s.Claim(w.t.Context(), w.Pool, by, store.Lane{Channel: "EMAIL", Limit: 1, Ranges: []store.Range{{Priority: 2, Limit: 1}}})
 	require.NoError(w.t, err)
 	require.Len(w.t, claimed, 1)
-	return func() (gate.Action, error) {
-		j := &gate.Job{Claimed: &claimed[0], Token: by.Token}
-		err := digest.Check{Store: s, Pool: w.Pool, Wake: func() {}}.Decide(w.t.Context(), time.Now(), []*gate.Job{j})
+	return func() (presend.Action, error) {
+		j := &presend.Job{Claimed: &claimed[0], Token: by.Token}
+		err := digest.Check{Store: s, Pool: w.Pool, Wake: func() {}}.Decide(w.t.Context(), time.Now(), []*presend.Job{j})
 		return j.Action, err
 	}
 }
@@ -170,7 +170,7 @@ func TestStaleClaimDoesNotCloseTheNextWindow(t *testing.T) {
 	w.schedule("c", hourly)
 	action, err := decide()
 	require.NoError(t, err)
-	require.Equal(t, gate.Done, action)
+	require.Equal(t, presend.Done, action)
 	w.expectDigests(0)
 }
 
@@ -194,22 +194,22 @@ func TestInterruptedDigestLosesNoItem(t *testing.T) {
 			require.NoError(t, err)
 			action, err := decide()
 			require.Equal(t, "55P03", store.Code(err))
-			require.Equal(t, gate.Wait, action)
+			require.Equal(t, presend.Wait, action)
 			require.NoError(t, tx.Rollback(t.Context()))
 			w.expectDigests(2*time.Minute, "a b") // the worker crashed, so its lease expires
 		})
 	}
 }
 
-// decideItems claims n due items, runs meanwhile, and takes the items through the gate together.
-func (w *world) decideItems(n int, limits *ratelimit.Limits, meanwhile func()) (jobs []*gate.Job, err error) {
+// decideItems claims n due items, runs meanwhile, and takes the items through the pre-send checks together.
+func (w *world) decideItems(n int, limits *ratelimit.Limits, meanwhile func()) (jobs []*presend.Job, err error) {
 	s, by := store.New(w.Schema, store.Guards{}), store.Claimant{Worker: "other", Token: uuid.New(), Lease: time.Minute}
 	claimed, err := s.Claim(w.t.Context(), w.Pool, by, store.Lane{Channel: "EMAIL", Limit: n, Ranges: []store.Range{{Priority: 2, Limit: n}}})
 	require.NoError(w.t, err)
 	require.Len(w.t, claimed, n)
 	slices.SortFunc(claimed, func(a, b store.Claimed) int { return slices.Compare(a.ID[:], b.ID[:]) })
 	for i := range claimed {
-		jobs = append(jobs, &gate.Job{Claimed: &claimed[i], Token: by.Token})
+		jobs = append(jobs, &presend.Job{Claimed: &claimed[i], Token: by.Token})
 	}
 	meanwhile()
 	return jobs, digest.Check{Store: s, Pool: w.Pool, Limits: limits, Wake: func() {}}.Decide(w.t.Context(), time.Now(), jobs)
@@ -293,7 +293,7 @@ func TestPrepareRendersTheSameItemsInEveryAttempt(t *testing.T) {
 	require.Equal(t, failed.Payload, w.after(0)[0].Payload)
 }
 
-func TestDigestPassesTheGateAndIsErased(t *testing.T) {
+func TestDigestPassesTheChecksAndIsErased(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	item := w.schedule("a", hourly, marketing, inGroup("news"))

@@ -50,7 +50,7 @@ package users
 //     unsubscribe from a past address counts as a choice. A whole channel is a choice with an empty category, and turning
 //     it on deletes that row. The opt-out of a whole category is in columns of its channels' rows, so that the previous
 //     release also erases it.
-//   - An opt-out is stored once. internal/store/opt_outs.go derives its suppression entries when the gate or the list
+//   - An opt-out is stored once. internal/store/opt_outs.go derives its suppression entries when the pre-send checks or the list
 //     reads them. Stored copies would need to follow every change of address. Erasure and purges store the entries as
 //     hashes before they delete their sources. Such an entry spares the users who already had the address. An entry that
 //     is imported with its address spares nobody, because its user is unknown.

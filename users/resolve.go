@@ -16,7 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -82,7 +82,7 @@ type cachedCategories struct {
 }
 
 func (h *hooks) refreshCache(ctx context.Context, q store.Querier) error {
-	if time.Since(h.cache.Load().readAt) <= gate.CacheFor {
+	if time.Since(h.cache.Load().readAt) <= presend.CacheFor {
 		return nil
 	}
 	all, err := h.c.categories(ctx, q)

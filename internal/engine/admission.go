@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -274,10 +274,10 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 		return // it has taken a slot meanwhile and will be checked again
 	}
 	if a.Drop {
-		j.verdict = gate.Verdict{Action: gate.Cancel, Reason: "category_limit"}
+		j.verdict = presend.Verdict{Action: presend.Cancel, Reason: "category_limit"}
 	} else {
 		quota, delay := j.verdict.Quota, time.Until(a.At)-time.Duration(s.e.clockOffset.Load())
-		j.verdict = gate.Verdict{Action: gate.Wait, Reason: quota.WaitsFor, Until: a.At, Delay: delay, Recorded: quota.Refusal(j.Claimed, a.At, delay)}
+		j.verdict = presend.Verdict{Action: presend.Wait, Reason: quota.WaitsFor, Until: a.At, Delay: delay, Recorded: quota.Refusal(j.Claimed, a.At, delay)}
 	}
 	s.e.stop(j)
 }

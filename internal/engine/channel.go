@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -27,7 +27,7 @@ type channelState struct {
 	margin    time.Duration // see startMargin
 	clock     *timing.Clock
 	highSlot  bool
-	checks    gate.Checks
+	checks    presend.Checks
 	limits    *tenant.Limits
 	prepares  func(*store.Claimed) bool // whether a job goes to the Prepare hook
 	hooks     store.Hooks
@@ -39,19 +39,19 @@ type channelState struct {
 	overdraft  overdraft
 	waiting    int
 	claimed    int    // jobs that the worker holds, and reserved room
-	checking   []*Job // claimed, but still at the gate, highest priority first; see checkInBackground
+	checking   []*Job // claimed, but still in the pre-send checks, highest priority first; see checkInBackground
 	handedOff  int    // room reserved for handoffs
 	abandoned  int    // calls that ignored their context and have not returned
 
 	backlog    int // priority at which the last claim left startable jobs behind; 0: none
 	lastClaim  time.Time
-	unbuiltAt  time.Time // when the gate last had no time for a claim's digest items
+	unbuiltAt  time.Time // when the pre-send checks last had no time for a claim's digest items
 	lowFirst   bool      // LOW comes before NORMAL in the next use of LowShare
 	highSeenAt time.Time // when HIGH jobs were last known to be in use
 
 	prefetch        prefetchSize
 	deliveries      rateCounter
-	stops           rateCounter // by the gate
+	stops           rateCounter // by the pre-send checks
 	latency         callLatency
 	sendRate        rateLimiter
 	providers       []*provider
@@ -151,7 +151,7 @@ func (ch *channelState) attach(j *Job) {
 	j.channel = ch
 	j.load = load
 	load.weight = ch.limits.Weight(j.Tenant)
-	j.prepares = j.prepares || ch.prepares(j.Claimed) // the gate may rely on its earlier result
+	j.prepares = j.prepares || ch.prepares(j.Claimed) // the pre-send checks may rely on its earlier result
 	load.jobs++
 	ch.claimed++
 }

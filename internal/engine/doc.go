@@ -37,7 +37,7 @@
 //	circuits.go      circuit breakers: reporting calls and sharing open circuits
 //	probes.go        choosing the jobs that test open circuits
 //	starter.go       the loop that makes the database calls before a start
-//	gate.go          the pre-send checks
+//	presend.go       the pre-send checks
 //	hooks.go         the Resolve hook, and partitions that wait for a hook
 //	payloads.go      loading of packed payloads, their memory budget and their cache
 //	prepare.go       the Prepare hook

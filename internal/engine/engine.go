@@ -17,7 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/lease/orphan"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
@@ -63,15 +63,15 @@ type Config struct {
 	Decide       RetryPolicy
 	// Evidence, which may be nil, looks up the delivery reports of jobs whose outcome is unknown.
 	Evidence func(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]store.Evidence, error)
-	// Checks and Prepare, which may be nil, make up the pre-send gate.
-	Checks  gate.Checks
+	// Checks and Prepare, which may be nil, make up the pre-send checks.
+	Checks  presend.Checks
 	Prepare func(ctx context.Context, job *Job) Prepared
 	// NeedsPrepare, if set, selects the jobs for Prepare. It must not block.
 	NeedsPrepare func(*store.Claimed) bool
-	// Refuses, if set, reports whether a prepared payload must pass the gate again because of its recipients.
+	// Refuses, if set, reports whether a prepared payload must pass the pre-send checks again because of its recipients.
 	Refuses func(job *store.Claimed) bool
 	// Resolve, which may be nil, returns a result for each job with a user. It must return when ctx is done, and well within a lease.
-	Resolve   func(ctx context.Context, jobs []*store.Claimed) []gate.Resolution
+	Resolve   func(ctx context.Context, jobs []*store.Claimed) []presend.Resolution
 	QuickHook time.Duration // 0 except in tests; see quickHook
 	// Tenants, which may be nil, runs before Checks, so that they see only jobs that are not held.
 	Tenants *tenant.Limits
@@ -148,7 +148,7 @@ type Engine struct {
 // New builds an engine; Run starts it.
 func New(cfg Config) *Engine {
 	if cfg.Tenants != nil {
-		cfg.Checks = append(gate.Checks{cfg.Tenants}, cfg.Checks...)
+		cfg.Checks = append(presend.Checks{cfg.Tenants}, cfg.Checks...)
 	}
 	cfg.QuickHook = cmp.Or(cfg.QuickHook, quickHook)
 	e := &Engine{

@@ -38,7 +38,7 @@ func (w *LocalWorkers) Add(e *Engine) (remove func()) {
 func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.engines) == 0 || store.AnyGated(jobs) {
+	if len(w.engines) == 0 || store.AnyHasOptions(jobs) {
 		return nil
 	}
 	wanted := make(map[string]int)

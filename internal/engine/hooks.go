@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// A claim's jobs with a user go to the Resolve hook on a goroutine of their own, pass the gate there, and then join the waiting
+// A claim's jobs with a user go to the Resolve hook on a goroutine of their own, pass the pre-send checks there, and then join the waiting
 // jobs. They are stored in partitions of their own, which claims skip while a hook is missing, busy or failing.
 
 const (
@@ -32,7 +32,7 @@ type hookState struct {
 	resolveAt            time.Time
 }
 
-// hookCall is claimed jobs of one channel and priority on their way through the Resolve hook and the gate.
+// hookCall is claimed jobs of one channel and priority on their way through the Resolve hook and the pre-send checks.
 type hookCall struct {
 	channel  *channelState
 	jobs     []*Job
@@ -122,7 +122,7 @@ func (cj *claimedJobs) takeUnresolved(ch *channelState, jobs []*Job, now time.Ti
 		}
 		rest = append(rest, j)
 		if j.unresolved {
-			j.verdict.Action = gate.Release
+			j.verdict.Action = presend.Release
 		}
 	}
 	for p := high; p >= low; p-- {
@@ -171,7 +171,7 @@ func (e *Engine) runHookCall(ctx context.Context, c *hookCall) {
 	e.resolve(ctx, c.jobs)
 	e.check(ctx, c.jobs)
 	for _, j := range c.jobs {
-		j.checkedAt = j.claimedAt // the gate knew only the rules that were in use then
+		j.checkedAt = j.claimedAt // the pre-send checks knew only the rules that were in use then
 	}
 	quick := timer.Stop()
 	if !quick {
@@ -228,7 +228,7 @@ func (e *Engine) resolve(ctx context.Context, jobs []*Job) {
 }
 
 func (j *Job) resolutionOutdated(now time.Time) bool {
-	return j.resolution != nil && now.Sub(j.resolvedAt) > gate.MaxAge
+	return j.resolution != nil && now.Sub(j.resolvedAt) > presend.MaxAge
 }
 
 // withResolved returns the jobs that need no new call of the hook. The others, which are rare, keep their slots and return to

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -24,7 +24,7 @@ func TestOnlyAFailedHookCallPausesOtherPartitions(t *testing.T) {
 	} {
 		j := &Job{
 			Claimed: &store.Claimed{Tenant: "acme", Subqueue: both.Cursor(""), Priority: high},
-			verdict: gate.Verdict{Action: gate.Wait, Reason: c.reason}, resolution: &gate.Resolution{CallFailed: c.callFailed},
+			verdict: presend.Verdict{Action: presend.Wait, Reason: c.reason}, resolution: &presend.Resolution{CallFailed: c.callFailed},
 		}
 		ch, own := &channelState{hooks: both}, &partition{DuePartition: store.DuePartition{Partition: j.storedPartition()}}
 		ch.priorities[high].partitions.byName = map[store.Partition]*partition{own.Partition: own}

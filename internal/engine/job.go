@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -47,16 +47,16 @@ type Job struct {
 	admissionExpired bool      // its admission expired before it could start
 	screened         bool      // checked against the rate limit while waiting
 	rechecked        bool      // see takeRecheck
-	checkedAt        time.Time // when its last gate check began
+	checkedAt        time.Time // when its last pre-send checks began
 	prepared         bool      // its payload is final
-	verdict          gate.Verdict
+	verdict          presend.Verdict
 	prepares         bool // it goes to the Prepare hook
 	preparing        bool
 	rendering        string // from that hook
 
-	unresolved    bool // it must go to the Resolve hook before the gate
+	unresolved    bool // it must go to the Resolve hook before the pre-send checks
 	resolvedAgain bool // the starter has just had it resolved
-	resolution    *gate.Resolution
+	resolution    *presend.Resolution
 	resolvedAt    time.Time
 
 	startedAt time.Time
@@ -198,12 +198,12 @@ type Result struct {
 // Withheld replaces text that could quote a sensitive payload.
 const Withheld = "details are not stored for a sensitive job"
 
-// withholdTexts keeps a warning that came only from the gate and from templates, which never quote the payload.
-func (r *Result) withholdTexts(gateWarning string) {
+// withholdTexts keeps a warning that came only from the pre-send checks and from templates, which never quote the payload.
+func (r *Result) withholdTexts(checkWarning string) {
 	if r.Error != "" {
 		r.Error = "provider error (" + string(r.Class) + "): " + Withheld
 	}
-	if r.Warning != "" && r.Warning != gateWarning {
+	if r.Warning != "" && r.Warning != checkWarning {
 		r.Warning = Withheld
 	}
 }

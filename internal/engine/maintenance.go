@@ -9,7 +9,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/maintenance"
 	"github.com/notifyq/notifyq/internal/maintenance/retention"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 )
 
 const (
@@ -35,7 +35,7 @@ func (e *Engine) maintain(ctx context.Context) {
 	tasks := append(queue.Tasks(), keep.Tasks(db)...)
 	tasks = append(tasks, e.lowerBoundTask())
 	for _, check := range e.cfg.Checks {
-		if m, ok := check.(gate.Maintainer); ok {
+		if m, ok := check.(presend.Maintainer); ok {
 			tasks = append(tasks, m.Task(db, e.jobs.requestClaim))
 		}
 	}

@@ -269,7 +269,7 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 		own := ofChannel(jobs, p.Channel)
 		cj.reserveRoom(p.channel, -p.Limit)
 		switch {
-		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved): // only the gate can tell which one may probe
+		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved): // only the pre-send checks can tell which one may probe
 			cj.addHookCall(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
 			continue
 		case p.probe != nil:

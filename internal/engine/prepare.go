@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -19,7 +19,7 @@ type Prepared struct {
 	Payload   []byte
 	Warning   string // about Payload, which it never quotes
 	Rendering string // of Payload; see store.Sent
-	Verdict   gate.Verdict
+	Verdict   presend.Verdict
 	Failure   *Result
 }
 
@@ -34,13 +34,13 @@ func (p *provider) unbatchedUntil(j *Job) *time.Time {
 	return &p.unbatched.plain
 }
 
-// UnsubscribeURL returns the link that the gate attached to j, if any.
+// UnsubscribeURL returns the link that the pre-send checks attached to j, if any.
 func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
 
-// Essential reports whether the gate found j's category to be essential.
+// Essential reports whether the pre-send checks found j's category to be essential.
 func (j *Job) Essential() bool { return j.verdict.Essential }
 
-// PolicyZone returns the time zone of the policy that the gate applied to j, if any.
+// PolicyZone returns the time zone of the policy that the pre-send checks applied to j, if any.
 func (j *Job) PolicyZone() string { return j.verdict.PolicyZone }
 
 // sentRendering is set for every digest, because a missing record means that an earlier release may have rendered it.
@@ -86,7 +86,7 @@ func (e *Engine) prepare(jobs []*Job) {
 		if j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload) ||
 			e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed) ||
 			j.Category != "" && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
-			j.checkedAt = time.Time{} // the gate has not seen this payload
+			j.checkedAt = time.Time{} // the pre-send checks have not seen this payload
 		}
 	}
 	e.jobs.setPreparing(jobs, false)
@@ -98,7 +98,7 @@ func (e *Engine) prepare(jobs []*Job) {
 func (e *Engine) runHook(j *Job) bool {
 	began := time.Now()
 	p := e.awaitHook(j)
-	if p.Failure == nil && p.Verdict.Action == gate.Pass {
+	if p.Failure == nil && p.Verdict.Action == presend.Pass {
 		j.Payload, j.rendering = p.Payload, p.Rendering
 		if !strings.Contains(j.Warning, p.Warning) {
 			j.Warning = strings.TrimPrefix(j.Warning+"; "+p.Warning, "; ")

@@ -38,7 +38,7 @@ type grant struct {
 	stopped  int // jobs of the last claim that could not probe
 }
 
-// probe is the jobs to claim for a grant. The best of them that passes the gate tests the circuit.
+// probe is the jobs to claim for a grant. The best of them that passes the pre-send checks tests the circuit.
 type probe struct {
 	store.Range
 	grant    *grant

@@ -10,7 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/lease/writeback"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -40,8 +40,8 @@ const (
 	finished      // FAILED or DEAD_LETTERED
 	expiredUnsent // before the call
 	released      // returned to the queue, attempt refunded
-	stopped       // by the gate; see Job.verdict
-	failedAtGate  // likewise, but it has an event
+	stopped       // by the pre-send checks; see Job.verdict
+	failedByCheck // likewise, but it has an event
 )
 
 // whySurplus is the reason of routine releases, which are logged only at debug level.
@@ -50,7 +50,7 @@ const whySurplus = "not starting soon"
 // releaseSurplus releases jobs that will not start soon.
 func (e *Engine) releaseSurplus(jobs []*Job) { e.release(jobs, whySurplus) }
 
-// release returns jobs that hold no slot to their places in the queue, unless the gate has decided otherwise.
+// release returns jobs that hold no slot to their places in the queue, unless the pre-send checks have decided otherwise.
 func (e *Engine) release(jobs []*Job, why string) {
 	for _, j := range jobs {
 		if j.stopped() {
@@ -160,11 +160,11 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 			})
 		case expiredUnsent:
 			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: "expired"})
-		case failedAtGate:
+		case failedByCheck:
 			v := &o.job.verdict // the code replaces that of an earlier attempt
 			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: v.Reason, Error: v.Error, ErrorCode: v.Reason})
 		case stopped:
-			if v := o.job.verdict; v.Action == gate.Cancel {
+			if v := o.job.verdict; v.Action == presend.Cancel {
 				b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: store.StatusCancelled, Reason: v.Reason, ErrorCode: v.Code})
 			} else {
 				b.Waiting = append(b.Waiting, store.Waiting{ID: id, Token: token, For: v.Reason, Delay: v.Delay, Until: v.Until, Premise: v.Premise})
@@ -209,7 +209,7 @@ func (o *outcome) unknown() bool {
 }
 
 // applyReports turns an unknown outcome into a success if a report arrived during the call, so that the job is not
-// dead-lettered first. If the lookup fails, the pre-send gate or the report's recheck settles the job.
+// dead-lettered first. If the lookup fails, the pre-send checks or the report's recheck settles the job.
 func (r *recorder) applyReports(ctx context.Context, batch []outcome) {
 	var ids []uuid.UUID
 	for i := range batch {
@@ -305,10 +305,10 @@ func (r *recorder) log(o *outcome) {
 		log.Warn(o.decision.LogEvent, "durationMs", lasted, "class", o.result.recorded(), "reason", o.decision.Reason)
 	case expiredUnsent:
 		log.Warn("job.fail", "reason", "expired")
-	case failedAtGate:
+	case failedByCheck:
 		log.Warn("job.fail", "reason", o.job.verdict.Reason)
 	case stopped:
-		log.Debug("job.gated", "cancelled", o.job.verdict.Action == gate.Cancel, "delayMs", o.job.verdict.Delay.Milliseconds())
+		log.Debug("job.gated", "cancelled", o.job.verdict.Action == presend.Cancel, "delayMs", o.job.verdict.Delay.Milliseconds())
 	case released:
 		if o.why == whySurplus {
 			log.Debug("job.released", "why", o.why)

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -342,7 +342,7 @@ func (ch *channelState) checkRetryAfter(j *Job, now time.Time) {
 	if j.Priority == high {
 		wait = min(wait, time.Second)
 	}
-	j.verdict = gate.Verdict{Action: gate.Release, Delay: min(wait, rerouteEvery)}
+	j.verdict = presend.Verdict{Action: presend.Release, Delay: min(wait, rerouteEvery)}
 }
 
 // markFailedOver notes which of p's open circuits have their jobs taken by another provider.

@@ -12,42 +12,42 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// simGate is a check that gives each job a verdict.
-type simGate func(*store.Claimed) gate.Verdict
+// simCheck is a check that gives each job a verdict.
+type simCheck func(*store.Claimed) presend.Verdict
 
-func (simGate) Applies(*store.Claimed) bool { return true }
+func (simCheck) Applies(*store.Claimed) bool { return true }
 
-func (g simGate) Decide(_ context.Context, _ time.Time, jobs []*gate.Job) error {
+func (g simCheck) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) error {
 	for _, j := range jobs {
 		j.Verdict = g(j.Claimed)
 	}
 	return nil
 }
 
-func (s *simFleet) setCheck(check gate.Check) {
+func (s *simFleet) setCheck(check presend.Check) {
 	for _, w := range s.fleet {
-		w.cfg.Checks = gate.Checks{check}
+		w.cfg.Checks = presend.Checks{check}
 		w.jobs.channels[0].checks = w.cfg.Checks
 		w.starter.rules.readAt = time.Now().Add(48 * time.Hour) // the simulator stores no rules
 	}
 }
 
-// obstacle is what keeps broken jobs from giving evidence: the gate's verdict, or else the result of their calls.
+// obstacle is what keeps broken jobs from giving evidence: a check's verdict, or else the result of their calls.
 type obstacle struct {
 	name    string
-	verdict gate.Verdict
+	verdict presend.Verdict
 	result  Result
 	jobs    int // on each side of the invoice
 }
 
 var obstacles = []obstacle{
-	{name: "paused", verdict: gate.Verdict{Action: gate.Wait, Delay: time.Hour}, jobs: 1000},
+	{name: "paused", verdict: presend.Verdict{Action: presend.Wait, Delay: time.Hour}, jobs: 1000},
 	{name: "refused", result: Result{Class: ClassPermanent, Error: "550", NotAccepted: true}, jobs: 40},
-	{name: "cancelled", verdict: gate.Verdict{Action: gate.Cancel, Reason: "suppressed"}, jobs: 1000},
+	{name: "cancelled", verdict: presend.Verdict{Action: presend.Cancel, Reason: "suppressed"}, jobs: 1000},
 	{name: "broken", result: Result{Class: ClassTransient, Error: "template", Scope: breaker.ScopeMessage, NotAccepted: true}, jobs: 40},
 }
 
@@ -67,14 +67,14 @@ func checkObstacles(t *testing.T, obstacles []obstacle, fleets ...int) {
 					return failsUntil(recovery, simRefused)(s, j)
 				}, func(t *testing.T, s *simFleet) {
 					first := s.mails(2*time.Second, 30*workers, 5)
-					s.setCheck(simGate(func(c *store.Claimed) gate.Verdict {
+					s.setCheck(simCheck(func(c *store.Claimed) presend.Verdict {
 						switch j := s.jobs[c.ID]; {
 						case j.broken:
 							return o.verdict
 						case s.now() > recovery-5*time.Second && slices.Contains(first, j):
-							return gate.Verdict{Action: gate.Cancel, Reason: "cancelled"}
+							return presend.Verdict{Action: presend.Cancel, Reason: "cancelled"}
 						}
-						return gate.Verdict{}
+						return presend.Verdict{}
 					}))
 					backlog := s.mails(recovery, 2*o.jobs+1, 5)
 					for i, j := range backlog {
@@ -93,7 +93,7 @@ func checkObstacles(t *testing.T, obstacles []obstacle, fleets ...int) {
 
 func TestJobsWithoutEvidenceAddNoFailingCalls(t *testing.T) {
 	simulate(t, 3, failsUntil(time.Hour, simRefused), func(t *testing.T, s *simFleet) {
-		s.setCheck(simGate(func(c *store.Claimed) (v gate.Verdict) {
+		s.setCheck(simCheck(func(c *store.Claimed) (v presend.Verdict) {
 			if s.jobs[c.ID].broken {
 				v = obstacles[0].verdict
 			}
@@ -117,12 +117,12 @@ func checkFallbackOutage(t *testing.T, length time.Duration, fleets ...int) {
 		for _, workers := range fleets {
 			t.Run(fmt.Sprint(others, "/", workers), func(t *testing.T) {
 				simulate(t, workers, failsUntil(length, simRefused), func(t *testing.T, s *simFleet) {
-					s.setCheck(simGate(func(c *store.Claimed) gate.Verdict {
+					s.setCheck(simCheck(func(c *store.Claimed) presend.Verdict {
 						j := s.jobs[c.ID]
 						if j.calls > 0 && others == "none" {
-							return gate.Verdict{Action: gate.Cancel, Reason: "expired"}
+							return presend.Verdict{Action: presend.Cancel, Reason: "expired"}
 						}
-						return gate.Verdict{Displaces: j.broken && j.calls == 0}
+						return presend.Verdict{Displaces: j.broken && j.calls == 0}
 					}))
 					fallbacks := slices.Concat(s.mails(2*time.Second, 15*workers, 5), s.trickle(3*time.Second, length, 2*time.Second, normal))
 					for _, j := range fallbacks {

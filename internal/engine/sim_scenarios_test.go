@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -311,9 +311,9 @@ type slowCheck struct{ calls int }
 
 func (*slowCheck) Applies(*store.Claimed) bool { return true }
 
-func (c *slowCheck) Decide(context.Context, time.Time, []*gate.Job) error {
+func (c *slowCheck) Decide(context.Context, time.Time, []*presend.Job) error {
 	c.calls++
-	time.Sleep(2 * gate.MaxAge)
+	time.Sleep(2 * presend.MaxAge)
 	return nil
 }
 

@@ -60,7 +60,7 @@ func (c *counters) count(o *outcome) {
 		} else {
 			c.deadLettered.Add(1)
 		}
-	case expiredUnsent, failedAtGate:
+	case expiredUnsent, failedByCheck:
 		c.failed.Add(1)
 	case stopped:
 		if o.job.verdict.Reason == store.ReasonSuppressed {

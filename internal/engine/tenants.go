@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -174,8 +174,8 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 		case r.RetryAt.IsZero():
 			pending[i].tenantAdmitted = true
 		case r.WaitsFor != "":
-			pending[i].verdict = gate.Verdict{
-				Action: gate.Wait, Reason: r.WaitsFor, Delay: r.RetryAt.Sub(state.Now), Premise: &store.Premise{Limits: r.Limits},
+			pending[i].verdict = presend.Verdict{
+				Action: presend.Wait, Reason: r.WaitsFor, Delay: r.RetryAt.Sub(state.Now), Premise: &store.Premise{Limits: r.Limits},
 			}
 			if r.WaitsFor == store.WaitsForLargerQuota {
 				e.log.Warn("worker.job_exceeds_quota", "jobId", r.ID, "tenant", r.Tenant, "channel", r.Channel, "addresses", 1+r.Copies)
@@ -280,7 +280,7 @@ func (t *tenantAdmissions) storeRefunds(ctx context.Context) {
 	}
 }
 
-// refreshLimits lets held tenants resume. The gate also refreshes the limits, but only while jobs are being claimed.
+// refreshLimits lets held tenants resume. The pre-send checks also refresh the limits, but only while jobs are being claimed.
 func (c *claimer) refreshLimits(ctx context.Context, ch *channelState) error {
 	if !ch.skippedTenant.Swap(false) {
 		return nil

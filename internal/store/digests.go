@@ -358,7 +358,7 @@ func (s *Store) InsertDigests(ctx context.Context, tx Querier, digests []*NewDig
 
 // Each tail is a whole ID here. Filters by creation time read IDs, so created_at is the time in the ID; see FirstIDAt.
 // scheduled_at is when the digest was built.
-var insertWithIDsSQL = registerInsert(gatedJobColumns, "false", "null", "{id}", "i.tail::uuid", "{created_at}", `
+var insertWithIDsSQL = registerInsert(jobWithOptionsColumns, "false", "null", "{id}", "i.tail::uuid", "{created_at}", `
            least(i.due_at, to_timestamp((('x' || left(replace(i.tail, '-', ''), 12))::bit(48)::bigint * 1000
                                          + (('x' || substr(i.tail, 16, 3))::bit(12)::integer * 1000 + 4095) / 4096) / 1e6))`)
 

@@ -76,7 +76,7 @@ func (s *Store) MarkExpired(ctx context.Context, pool *pgxpool.Pool, jobs []uuid
 }
 
 var findStaleSQL = register(`
-select q.id, case when q.status = {pending} and q.expires_at is null and q.on_ambiguous & {gated} > 0
+select q.id, case when q.status = {pending} and q.expires_at is null and q.on_ambiguous & {has_options} > 0
                   then (select not ` + jobUnexpiredSQL + ` from @notifications n where n.id = q.id) end is true
   from @notification_queue q where q.id > $1 order by q.id limit $2`)
 

@@ -13,7 +13,7 @@ import (
 )
 
 // A fallback is a pending job that is due at its deadline. The SQL function decide_fallbacks chooses between it and its
-// primary. The pre-send gate and the starter always apply that decision; the other callers only make it sooner.
+// primary. The pre-send checks and the starter always apply that decision; the other callers only make it sooner.
 
 const (
 	// WaitsForFallback marks a fallback that waits for its primary's outcome.
@@ -114,7 +114,7 @@ type FallbackVerdict struct {
 	Primaries []Claimed
 }
 
-// Primary describes a fallback's primary for the pre-send gate.
+// Primary describes a fallback's primary for the pre-send checks.
 type Primary struct {
 	Claimed // only the ID, the tenant, the channel, the recipient and the payload
 
@@ -254,7 +254,7 @@ func (s *Store) SettleFallbacksOf(ctx context.Context, q Querier, jobs ...uuid.U
 	return err
 }
 
-// wakeFallbacksSQL makes the fallbacks of the jobs in gone due, so that the pre-send gate decides on them.
+// wakeFallbacksSQL makes the fallbacks of the jobs in gone due, so thin the pre-send checks decides on them.
 const wakeFallbacksSQL = `woken as (
     update @notification_queue q
        set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp(), waits_for = null

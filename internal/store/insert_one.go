@@ -35,7 +35,7 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at){window}
 returning id, updated_at, subqueue, ` + transactionSQL
 
 // insertKind is what a single job needs from its statement.
-type insertKind struct{ tenant, gated bool }
+type insertKind struct{ tenant, hasOptions bool }
 
 var insertOneSQL = func() map[insertKind]statement {
 	all := make(map[insertKind]statement)
@@ -45,8 +45,8 @@ var insertOneSQL = func() map[insertKind]statement {
 		if kind.tenant {
 			limits = ` and ($4::boolean or ` + withinLimitsSQL + `)`
 		}
-		if kind.gated {
-			c, parts = gatedJobColumns, []string{
+		if kind.hasOptions {
+			c, parts = jobWithOptionsColumns, []string{
 				"{materialized}", "materialized", // the group is counted before the insert
 				"{subqueue}", `coalesce($5::text, @group_subqueue(j.tenant, j.group_name))`,
 				"{its subqueue}", `(select subqueue || ` + hookSuffixesSQL + ` from i n)`, "{options}", ", n.digest_window_us", "{window}", digestWindowSQL,
@@ -81,10 +81,10 @@ func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index i
 
 func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args []any) {
 	j, c := &jobs[0], newJobColumns
-	if j.Gated() {
-		c = gatedJobColumns
+	if j.HasOptions() {
+		c = jobWithOptionsColumns
 	}
-	return s.sql(insertOneSQL[insertKind{j.Tenant != "", j.Gated()}]),
+	return s.sql(insertOneSQL[insertKind{j.Tenant != "", j.HasOptions()}]),
 		c.scalarArgs(j, newIDTail(index), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, s.largeGroups.subqueue(j))
 }
 
@@ -97,9 +97,9 @@ var (
 
 	isLimitedSQL = register(`select true from @tenant_limits where tenant in ('', $1::text) and (backlog > 0 or horizon_us > 0)`)
 
-	jobValuesSQL      = register(jobValuesTemplate, newJobColumns.parts(4)...)
-	gatedJobValuesSQL = register(jobValuesTemplate, gatedJobColumns.parts(4)...)
-	queueValuesSQL    = register(`
+	jobValuesSQL            = register(jobValuesTemplate, newJobColumns.parts(4)...)
+	jobWithOptionsValuesSQL = register(jobValuesTemplate, jobWithOptionsColumns.parts(4)...)
+	queueValuesSQL          = register(`
 insert into @notification_queue (id, next_attempt_at, updated_at, expires_at, subqueue, {columns})
 values ($1::uuid, $2::timestamptz, $3::timestamptz, $4::timestamptz, $5::text, {parameters})`, uniformJobColumns.parts(6)...)
 )
@@ -144,8 +144,8 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	in.ID = FirstIDAt(in.CreatedAt)
 	_, _ = hex.Decode(in.ID[8:], []byte(newIDTail(index))) // it is valid
 	sql, c := jobValuesSQL, newJobColumns
-	if j.Gated() {
-		sql, c = gatedJobValuesSQL, gatedJobColumns
+	if j.HasOptions() {
+		sql, c = jobWithOptionsValuesSQL, jobWithOptionsColumns
 	}
 	stored, err := collect(ctx, q, s.sql(sql), c.scalarArgs(j, pgUUID(in.ID), in.ScheduledAt, in.CreatedAt), pgx.RowTo[int])
 	inserted, interrupted := len(stored) > 0, err != nil && ctx.Err() != nil && Code(err) == ""

@@ -200,7 +200,7 @@ with stale as materialized (
        set status = {pending}, next_attempt_at = statement_timestamp(),
            max_attempts = q.max_attempts + (q.attempt_count >= q.max_attempts)::int,
            reconciliation_granted = q.reconciliation_granted or q.attempt_count >= q.max_attempts,
-           last_error = case when q.on_ambiguous & {park} > 0 and q.on_ambiguous & ({gated} | {packed}) > 0
+           last_error = case when q.on_ambiguous & {park} > 0 and q.on_ambiguous & ({has_options} | {packed}) > 0
                              then 'the lease expired before the provider was called' else {lease_expired} end,
            error_code = null, tried_since = coalesce(q.tried_since, q.locked_at), refunded_until = q.leased_until,
            claim_token = null, locked_by = null, locked_at = null, leased_until = null, started_at = null,
@@ -270,7 +270,7 @@ func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, even
 // primary's call, which decides that.
 var expireSQL = register(`
 with over as materialized (
-    select q.id, coalesce(q.cancel_reason, case when q.on_ambiguous & {gated} > 0 and exists (
+    select q.id, coalesce(q.cancel_reason, case when q.on_ambiguous & {has_options} > 0 and exists (
                select from @notifications n
                  join @notifications p on p.id = any(array[n.fallback_for])
                  join @notification_outcomes o on o.id = any(array[n.fallback_for])

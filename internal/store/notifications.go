@@ -145,8 +145,8 @@ var (
 	insertCommittedSQL = registerInsert(newJobColumns, "false", insertCommits)
 	insertHandedOffSQL = registerInsert(newJobColumns, dueNow, insertCommits)
 
-	insertGatedSQL          = registerInsert(gatedJobColumns, "false", "null")
-	insertGatedCommittedSQL = registerInsert(gatedJobColumns, "false", insertCommits)
+	insertWithOptionsSQL          = registerInsert(jobWithOptionsColumns, "false", "null")
+	insertWithOptionsCommittedSQL = registerInsert(jobWithOptionsColumns, "false", insertCommits)
 )
 
 func registerInsert(c columns[NewJob], handedOff, committing string, parts ...string) statement {
@@ -192,8 +192,8 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	var out []Inserted
 	sql, run := s.sql(insertSQL), query
-	if AnyGated(jobs) { // it counts the jobs of groups
-		sql, run = s.sql(insertGatedSQL), queryPinned
+	if AnyHasOptions(jobs) { // it counts the jobs of groups
+		sql, run = s.sql(insertWithOptionsSQL), queryPinned
 	}
 	err := run(ctx, q, sql, insertArgs(jobs, resultIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
 		out, err = collectInserted(rows, jobs, resultIndexes)
@@ -214,9 +214,9 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 			b.Queue(lockTimeoutSQL, strconv.FormatInt(lockWait.Milliseconds(), 10))
 		}
 		sql := s.sql(insertCommittedSQL)
-		if AnyGated(jobs) {
+		if AnyHasOptions(jobs) {
 			b.Queue(pinSQL)
-			sql = s.sql(insertGatedCommittedSQL)
+			sql = s.sql(insertWithOptionsCommittedSQL)
 		} else if len(handoff.Channels) > 0 {
 			sql = s.sql(insertHandedOffSQL)
 		}
@@ -251,15 +251,15 @@ var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
 	{"trace_context", "text", sparse(func(j *NewJob) pgtype.Text { return optional(j.TraceContext) })},
 })
 
-// gatedJobColumns is for batches in which a job has options.
-var gatedJobColumns = slices.Concat(newJobColumns, optionColumns())
+// jobWithOptionsColumns is for batches in which a job has options.
+var jobWithOptionsColumns = slices.Concat(newJobColumns, optionColumns())
 
 func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 	token := pgUUID(handoff.Token)
 	token.Valid = len(handoff.Channels) > 0
 	c := newJobColumns
-	if AnyGated(jobs) {
-		c = gatedJobColumns
+	if AnyHasOptions(jobs) {
+		c = jobWithOptionsColumns
 	}
 	return c.args(jobs,
 		append([]string{}, handoff.Channels...), token, handoff.Worker, micros(handoff.Lease),
@@ -306,8 +306,8 @@ func (j *NewJob) policy() int16 {
 	if j.Packed != nil {
 		policy |= packedFlag
 	}
-	if j.Gated() {
-		policy |= gatedFlag
+	if j.HasOptions() {
+		policy |= optionsFlag
 	}
 	if j.Guarded() && j.Packed != nil {
 		policy |= guardedFlag

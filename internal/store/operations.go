@@ -104,7 +104,7 @@ func (s *Store) changed(ctx context.Context, q Querier, st statement, args ...an
 }
 
 // A claimed job belongs to its worker, so cancelling it only sets cancel_reason. endedSQL and retrySQL respect the mark, and
-// the next claim reports it to the pre-send gate.
+// the next claim reports it to the pre-send checks.
 
 var lockJobSQL = register(`select q.id from @notification_queue q where q.id = $1::uuid for update`)
 

@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// gatedFlag is added to on_ambiguous if a job has Options. Earlier releases would ignore them, so they cannot claim it; see
+// optionsFlag is added to on_ambiguous if a job has Options. Earlier releases would ignore them, so they cannot claim it; see
 // migration 015.
-const gatedFlag int16 = 2
+const optionsFlag int16 = 2
 
 // guardedFlag is added to on_ambiguous if a job has a user or a template, so that 0.3.0 cannot claim it. That release takes
 // any value from 4 for a packed job, so other jobs get unpackedGuardedFlag, which is the same bit with a negative sign.
@@ -22,7 +22,7 @@ const (
 	unpackedGuardedFlag       = -guardedFlag
 )
 
-// Options are the attributes of a job that the pre-send gate acts on. Jobs without any are inserted, claimed and read by
+// Options are the attributes of a job thin the pre-send checks acts on. Jobs without any are inserted, claimed and read by
 // statements or expressions that leave them out.
 type Options struct {
 	Group     string
@@ -134,7 +134,7 @@ var optionsSQL = func() string {
 		names, lines = append(names, "n."+o.column), append(lines, "coalesce(n."+o.column+"::text, '')")
 	}
 	const newline = " || chr(10) || "
-	return "case when n.on_ambiguous & {gated} > 0 then " + strings.Join(lines[:commonOptions], newline) +
+	return "case when n.on_ambiguous & {has_options} > 0 then " + strings.Join(lines[:commonOptions], newline) +
 		" || case when num_nonnulls(" + strings.Join(names[commonOptions:], ", ") + ") = 0 then ''" +
 		" else chr(10) || " + strings.Join(lines[commonOptions:], newline) + " end end"
 }()
@@ -164,8 +164,8 @@ func (o optionsScanner) Scan(src any) error {
 	return o.ScanText(v)
 }
 
-// Gated reports whether any option is set.
-func (o *Options) Gated() bool { return *o != Options{} }
+// HasOptions reports whether any option is set.
+func (o *Options) HasOptions() bool { return *o != Options{} }
 
 // Guarded reports whether the job has a user or a template; see guardedFlag.
 func (o *Options) Guarded() bool { return o.User != "" || o.Templated }
@@ -176,10 +176,10 @@ func (o *Options) Superseded() bool { return o.FallbackStarted && o.FallbackFor 
 // Partner returns the job's fallback or primary, or uuid.Nil.
 func (o *Options) Partner() uuid.UUID { return cmp.Or(o.FallbackID, o.FallbackFor) }
 
-// AnyGated reports whether any of the jobs has options.
-func AnyGated(jobs []NewJob) bool {
+// AnyHasOptions reports whether any of the jobs has options.
+func AnyHasOptions(jobs []NewJob) bool {
 	for i := range jobs {
-		if jobs[i].Gated() {
+		if jobs[i].HasOptions() {
 			return true
 		}
 	}

@@ -124,7 +124,7 @@ var named = [...]struct {
 	{"cancelled", StatusCancelled},
 	{"retry", ambiguousRetry},
 	{"park", ambiguousPark},
-	{"gated", gatedFlag},
+	{"has_options", optionsFlag},
 	{"packed", packedFlag},
 	{"guarded", guardedFlag},
 	{"low", 1},

@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -32,7 +32,7 @@ func (c Check) Evidence(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]sto
 }
 
 // Decide settles the proven jobs, and defers those whose report may still arrive.
-func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) error {
+func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
 	ids := make([]uuid.UUID, len(jobs))
 	for i, j := range jobs {
 		ids[i] = j.ID
@@ -49,7 +49,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) erro
 			delay, proven = recheckEvery, append(proven, store.Settlement{ID: j.ID, Token: j.Token, ProviderID: e.ProviderID})
 		}
 		if delay > 0 {
-			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForReport, Delay: delay}
+			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForReport, Delay: delay}
 		}
 	}
 	if len(proven) == 0 {
@@ -64,7 +64,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) erro
 	})
 	for _, j := range jobs {
 		if err == nil && slices.Contains(settled, j.ID) {
-			j.Verdict = gate.Verdict{Action: gate.Done}
+			j.Verdict = presend.Verdict{Action: presend.Done}
 		}
 	}
 	return err

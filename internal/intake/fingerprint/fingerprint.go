@@ -62,7 +62,7 @@ func Of(n *store.NewJob) []byte {
 	b = append(b, `,"recipient":`...)
 	b = appendQuoted(b, cmp.Or(n.GivenRecipient, n.Recipient))
 	b = appendTime(b, `,"sendAt":`, n.SendAt)
-	if n.Gated() || n.Fallback != nil {
+	if n.HasOptions() || n.Fallback != nil {
 		b = appendOptions(b, n)
 	}
 	b = append(b, '}')

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/base/registration"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/addresslist"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -25,7 +25,7 @@ func Variable(channel string) string {
 	return "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(channel)) + "_" + Key.Name
 }
 
-// Check implements gate.Check. It must follow the fallback's check, so that only a fallback that is needed can fail.
+// Check implements presend.Check. It must follow the fallback's check, so that only a fallback that is needed can fail.
 type Check struct {
 	Lists   map[string]List // by channel; the general list has the key ""
 	Mailbox Mailbox
@@ -37,7 +37,7 @@ type Check struct {
 
 func covers(key, channel string) bool { return key == "" || store.Covers(key, channel) }
 
-// Applies implements gate.Check.
+// Applies implements presend.Check.
 func (c Check) Applies(job *store.Claimed) bool {
 	for key := range c.Lists {
 		if covers(key, job.Channel) {
@@ -47,15 +47,15 @@ func (c Check) Applies(job *store.Claimed) bool {
 	return false
 }
 
-// Decide implements gate.Check.
-func (c Check) Decide(_ context.Context, _ time.Time, jobs []*gate.Job) error {
+// Decide implements presend.Check.
+func (c Check) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) error {
 	for _, j := range jobs {
 		payload := j.Payload
 		if j.Unprepared {
 			payload = nil
 		}
 		if why := c.Refusal(j.Channel, j.Recipient, payload); why != "" {
-			j.Verdict = gate.Verdict{Action: gate.Fail, Reason: store.ReasonNotAllowed, Error: why}
+			j.Verdict = presend.Verdict{Action: presend.Fail, Reason: store.ReasonNotAllowed, Error: why}
 		}
 	}
 	return nil

@@ -16,13 +16,13 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 const (
-	// margin starts quiet hours early, because a job can start up to gate.MaxAge after it has passed.
+	// margin starts quiet hours early, because a job can start up to presend.MaxAge after it has passed.
 	margin = 2 * time.Second
 	// MaxJitter spreads the jobs that wait for one opening. The shortest opening lasts a minute.
 	MaxJitter = 30 * time.Second
@@ -30,7 +30,7 @@ const (
 	unusableFor = time.Minute
 )
 
-// Check is the gate's check for jobs with a category.
+// Check is the pre-send check for jobs with a category.
 type Check struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
@@ -56,11 +56,11 @@ type Check struct {
 	cachedAt time.Time // no entry was read earlier
 }
 
-// Applies implements gate.Check.
+// Applies implements presend.Check.
 func (c *Check) Applies(job *store.Claimed) bool { return job.Category != "" }
 
-// Decide implements gate.Check.
-func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) error {
+// Decide implements presend.Check.
+func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
 	policies, err := c.policies(ctx, jobs)
 	if err != nil {
 		return err
@@ -69,13 +69,13 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 		tenant, category, channel, zone string
 		needsLink, hasUser              bool
 	}
-	verdicts := make(map[kind]gate.Verdict)
+	verdicts := make(map[kind]presend.Verdict)
 	for _, j := range jobs {
 		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j), j.User != ""}
 		v, known := verdicts[k]
 		found := policies[Key(j.Tenant, j.Category)]
 		for _, warning := range []string{found.warning, found.policy.skippedRules(j.Claimed)} {
-			if !strings.Contains(j.Warning, warning) { // a job can pass the gate twice
+			if !strings.Contains(j.Warning, warning) { // a job can pass the pre-send checks twice
 				j.Warning = strings.TrimPrefix(j.Warning+"; "+warning, "; ")
 			}
 		}
@@ -87,7 +87,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 			}
 			if err != nil {
 				c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
-				v = gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitUnusable, j.Tenant, j.Category), Delay: unusableFor}
+				v = presend.Verdict{Action: presend.Wait, Reason: p.wait(WaitUnusable, j.Tenant, j.Category), Delay: unusableFor}
 			}
 			if !v.Until.IsZero() {
 				v.Until = v.Until.Add(-c.Advanced)
@@ -102,7 +102,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) err
 			v.Until = v.Until.Add(jitter(j.RecipientKey))
 			v.Delay = v.Until.Sub(now)
 		}
-		if p != nil && p.Unsubscribe && v.Action == gate.Pass {
+		if p != nil && p.Unsubscribe && v.Action == presend.Pass {
 			if v.UnsubscribeURL, err = c.unsubscribeURL(ctx, j); err != nil {
 				return err
 			}
@@ -122,10 +122,10 @@ func jitter(recipientKey string) time.Duration {
 
 // Policies returns the policy of each job, or nil if it has none.
 func (c *Check) Policies(ctx context.Context, jobs []*store.Claimed) ([]*Policy, error) {
-	var categorized []*gate.Job
+	var categorized []*presend.Job
 	for _, j := range jobs {
 		if c.Applies(j) {
-			categorized = append(categorized, &gate.Job{Claimed: j})
+			categorized = append(categorized, &presend.Job{Claimed: j})
 		}
 	}
 	found, err := c.policies(ctx, categorized)
@@ -142,11 +142,11 @@ func (p *Policy) HasQuietHours(j *store.Claimed) bool {
 }
 
 // policies returns the jobs' policies, and reads the ones that are not cached.
-func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.PolicyKey]match, error) {
+func (c *Check) policies(ctx context.Context, jobs []*presend.Job) (map[store.PolicyKey]match, error) {
 	found := make(map[store.PolicyKey]match)
 	var missing []store.PolicyKey
 	c.mu.Lock()
-	if time.Since(c.cachedAt) > gate.CacheFor {
+	if time.Since(c.cachedAt) > presend.CacheFor {
 		c.cache, c.cachedAt = make(map[store.PolicyKey]match), time.Now()
 	}
 	cache := c.cache // a slow read must not fill a newer cache
@@ -171,7 +171,7 @@ func (c *Check) policies(ctx context.Context, jobs []*gate.Job) (map[store.Polic
 }
 
 // verdict depends only on the job's tenant, channel and time zone, and on whether it has a user.
-func (p *Policy) verdict(j *store.Claimed, now time.Time) (v gate.Verdict, err error) {
+func (p *Policy) verdict(j *store.Claimed, now time.Time) (v presend.Verdict, err error) {
 	periods, limits := p.rulesFor(j)
 	if len(periods) > 0 {
 		name := cmp.Or(j.TimeZone, p.TimeZone)
@@ -181,7 +181,7 @@ func (p *Policy) verdict(j *store.Claimed, now time.Time) (v gate.Verdict, err e
 		}
 		for _, t := range []time.Time{now, now.Add(margin)} {
 			if opening, _ := Opening(periods, j.Channel, t.In(zone)); opening.After(t) {
-				return gate.Verdict{Action: gate.Wait, Reason: p.wait(WaitQuiet, j.Tenant, j.Category), Until: opening, Delay: opening.Sub(now)}, nil
+				return presend.Verdict{Action: presend.Wait, Reason: p.wait(WaitQuiet, j.Tenant, j.Category), Until: opening, Delay: opening.Sub(now)}, nil
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-// Package category applies stored category policies at the pre-send gate. It decides quiet hours itself, and passes limits
+// Package category applies stored category policies in the pre-send checks. It decides quiet hours itself, and passes limits
 // to package ratelimit.
 //
 // # Category limits

@@ -7,20 +7,20 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 // ExpiryCheck gives claims the expiry of their policies. It must be the first check, because the others read ExpiresIn.
 type ExpiryCheck struct{ Categories *Check }
 
-// Applies implements gate.Check.
+// Applies implements presend.Check.
 func (ExpiryCheck) Applies(job *store.Claimed) bool {
 	return job.Category != "" && (job.ExpiresIn == 0 || job.ExpiresByPolicy)
 }
 
 // Decide returns expired jobs to the queue, where maintenance ends them.
-func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	c := e.Categories
 	policies, err := c.policies(ctx, jobs)
 	var ids, stale []uuid.UUID
@@ -43,7 +43,7 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) 
 		case expiry.At.After(expiry.Now):
 			j.ExpiresIn, j.ExpiresByPolicy = expiry.At.Sub(expiry.ClaimedAt), true
 		default:
-			stale, j.Verdict = append(stale, j.ID), gate.Verdict{Action: gate.Wait, Reason: store.WaitsForPolicy, Delay: time.Second}
+			stale, j.Verdict = append(stale, j.ID), presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: time.Second}
 			if j.FallbackFor != uuid.Nil { // its primary's call may still make it unused
 				j.Reason = store.WaitsForFallback
 			}

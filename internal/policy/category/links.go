@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -20,17 +20,17 @@ type linkKey struct {
 }
 
 // needsLink reports whether the worker must make the job's link. The Resolve hook may supply it, also for an item's digest.
-func needsLink(j *gate.Job) bool {
+func needsLink(j *presend.Job) bool {
 	return j.Resolved == nil || (j.Resolved.UnsubscribeURL == "" && j.DigestWindow == 0)
 }
 
 // unsubscribeURL returns the job's link.
-func (c *Check) unsubscribeURL(ctx context.Context, j *gate.Job) (string, error) {
+func (c *Check) unsubscribeURL(ctx context.Context, j *presend.Job) (string, error) {
 	if !needsLink(j) {
 		return j.Resolved.UnsubscribeURL, nil
 	}
 	key := c.linkKey.Load()
-	if key == nil || time.Since(key.readAt) > gate.MaxAge {
+	if key == nil || time.Since(key.readAt) > presend.MaxAge {
 		secret, err := c.Store.Secret(ctx, c.Pool)
 		if err != nil {
 			return "", err
@@ -48,16 +48,16 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *gate.Job) (string, error)
 // Categories, which attaches the link.
 type LinkCheck struct{ Categories *Check }
 
-// Applies implements gate.Check. A login code must not wait for a footer, and a job without a category would wait forever.
+// Applies implements presend.Check. A login code must not wait for a footer, and a job without a category would wait forever.
 // If the application uses no links, the placeholder is its gateway's, or text that a user wrote.
 func (c LinkCheck) Applies(job *store.Claimed) bool {
 	urgent := job.Sensitive || job.Priority == store.HighPriority
 	return !urgent && job.Category != "" && c.Categories.UnsubscribeURL != "" && optout.MayHavePlaceholder(job.Payload)
 }
 
-// Decide implements gate.Check. It judges only the final payload, because the Prepare hook may replace the placeholder.
-func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
-	var held []*gate.Job
+// Decide implements presend.Check. It judges only the final payload, because the Prepare hook may replace the placeholder.
+func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
+	var held []*presend.Job
 	for _, j := range jobs {
 		if j.UnsubscribeURL == "" && !j.Essential && !j.Unprepared && optout.HasPlaceholder(j.Payload) {
 			held = append(held, j)
@@ -73,7 +73,7 @@ func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) er
 	for _, j := range held {
 		revision := revisionOf(policies[Key(j.Tenant, j.Category)].policy)
 		wait := Wait{Reason: WaitLink, Tenant: j.Tenant, Category: j.Category, revision: revision}
-		j.Verdict = gate.Verdict{Action: gate.Wait, Reason: wait.encode(), Delay: unusableFor}
+		j.Verdict = presend.Verdict{Action: presend.Wait, Reason: wait.encode(), Delay: unusableFor}
 	}
 	c.Categories.used.Store(true)
 	c.Categories.Logger.Warn("job.link_missing", "jobId", held[0].ID, "category", held[0].Category, "jobs", len(held))

@@ -10,7 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/maintenance"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -50,9 +50,9 @@ type refusals struct {
 }
 
 type opening struct {
-	waitlist uuid.UUID
-	at       int64 // in microseconds
-	atGate   bool  // keepOrder noted it, so it has no front
+	waitlist  uuid.UUID
+	at        int64 // in microseconds
+	fromCheck bool  // keepOrder noted it, so it has no front
 }
 
 // refused is the jobs that wait for one opening.
@@ -105,10 +105,10 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 }
 
 // checkSoon makes the next step check a job's waitlist, and add the jobs in joining to it.
-func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *gate.Job, joining ...uuid.UUID) {
+func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *presend.Job, joining ...uuid.UUID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	jobs := r.entry(opening{waitlist: waitlist, at: now.Truncate(idleEvery).UnixMicro(), atGate: true}, j.Quota, j.Claimed)
+	jobs := r.entry(opening{waitlist: waitlist, at: now.Truncate(idleEvery).UnixMicro(), fromCheck: true}, j.Quota, j.Claimed)
 	jobs.First = uuid.Max
 	jobs.IDs = append(jobs.IDs, joining...)
 	jobs.changed = true
@@ -164,15 +164,15 @@ func (r *refusals) take() (all []store.WaitlistJobs) {
 
 // keepOrder defers the jobs that would overtake an older job on their waitlist. A slot is free for them if the jobs ahead of the
 // waitlist have just been cancelled or stopped.
-func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*gate.Job) error {
+func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*presend.Job) error {
 	if c.DisableWaitlists || !c.waitlistDueSoon.Load() {
 		return nil
 	}
-	var candidates []*gate.Job
+	var candidates []*presend.Job
 	var keys []uuid.UUID
 	for _, j := range jobs {
 		// A retry or a digest already has a slot, and a digest's item collects the older items.
-		if j.Action == gate.Pass && j.Quota != nil && canWaitlist(j.Claimed) && j.AttemptCount <= 1 && j.DigestSize == 0 && j.DigestWindow == 0 {
+		if j.Action == presend.Pass && j.Quota != nil && canWaitlist(j.Claimed) && j.AttemptCount <= 1 && j.DigestSize == 0 && j.DigestWindow == 0 {
 			candidates, keys = append(candidates, j), append(keys, store.WaitlistKey(j.Claimed))
 		}
 	}
@@ -189,7 +189,7 @@ func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*gate.Job) 
 		case compareIDs(id, j.ID) < 0:
 			passed := *j
 			join := func() { c.refusals.checkSoon(keys[i], now, &passed, passed.ID) }
-			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: j.Quota.WaitsFor, Delay: joinWithin, Recorded: join}
+			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: j.Quota.WaitsFor, Delay: joinWithin, Recorded: join}
 		case now.Sub(j.NextAttemptAt) > refillLead: // a pause has ended, during which the checks became rare
 			c.refusals.checkSoon(keys[i], now, j)
 		}

@@ -63,7 +63,7 @@ const (
 	idleEvery = time.Minute
 )
 
-// Sweep finds the jobs that wait for an outdated policy and makes them due, so that they pass the gate again.
+// Sweep finds the jobs that wait for an outdated policy and makes them due, so that they pass the pre-send checks again.
 type Sweep struct {
 	after string
 	found bool // the last step saw waiting jobs

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -23,10 +23,10 @@ type closing struct {
 	digest    *store.NewDigest
 
 	// At most one of these is set.
-	ended   []uuid.UUID  // the items that are now in a digest, or were dropped
-	wait    gate.Verdict // of all items, if the digest may not be sent yet
-	zone    *string      // the digest's time zone, if its quiet hours must be checked first
-	skipped bool         // the batch was full
+	ended   []uuid.UUID     // the items that are now in a digest, or were dropped
+	wait    presend.Verdict // of all items, if the digest may not be sent yet
+	zone    *string         // the digest's time zone, if its quiet hours must be checked first
+	skipped bool            // the batch was full
 }
 
 // closeWindows builds or drops the digests of a batch, or makes their items wait. Claimed items that it leaves out keep
@@ -57,7 +57,7 @@ func (c Check) checkZones(ctx context.Context, now time.Time, batch []*window) (
 			if w.wait, err = c.verdictIn(ctx, now, w, *w.zone); err != nil {
 				return nil, err
 			}
-			if w.wait.Action == gate.Pass {
+			if w.wait.Action == presend.Pass {
 				w.zones, again = append(w.zones, *w.zone), append(again, w)
 				continue
 			}
@@ -76,11 +76,11 @@ func (w *window) settle() {
 	for _, j := range w.jobs {
 		switch {
 		case slices.Contains(w.ended, j.ID) || !slices.Contains(w.held, j.ID):
-			j.Verdict = (gate.Verdict{Action: gate.Done})
+			j.Verdict = (presend.Verdict{Action: presend.Done})
 			if w.digest != nil {
 				j.Until = w.digest.Due
 			}
-		case w.wait.Action == gate.Wait:
+		case w.wait.Action == presend.Wait:
 			j.Verdict = w.wait
 			if w.admission.OverQuota && !w.admission.Drop {
 				j.Recorded = w.quota.Refusal(j.Claimed, w.wait.Until, w.wait.Delay)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
@@ -30,17 +30,17 @@ const (
 	retryAfter = time.Second
 )
 
-// Check is the gate's check for digest items. No item passes it.
+// Check is the pre-send check for digest items. No item passes it.
 type Check struct {
 	Store    *store.Store
 	Pool     *pgxpool.Pool
 	Limits   *ratelimit.Limits // the worker's, or nil
 	Tenants  *tenant.Limits    // may be nil
-	Category gate.Check        // the preceding check, for the quiet hours of a digest's time zone; may be nil
+	Category presend.Check     // the preceding check, for the quiet hours of a digest's time zone; may be nil
 	Wake     func()            // makes the worker claim the new digests
 }
 
-// Applies implements gate.Check.
+// Applies implements presend.Check.
 func (Check) Applies(job *store.Claimed) bool {
 	return job.DigestWindow > 0 || (job.DigestSize > 0 && job.Category != "")
 }
@@ -48,7 +48,7 @@ func (Check) Applies(job *store.Claimed) bool {
 // window is a bucket with the items that this worker has claimed.
 type window struct {
 	store.DigestBucket
-	jobs    []*gate.Job
+	jobs    []*presend.Job
 	quota   *ratelimit.Quota
 	settled bool     // its items have their final verdicts
 	zones   []string // the time zones that are known to be outside quiet hours
@@ -56,9 +56,9 @@ type window struct {
 	closing // of the latest transaction
 }
 
-// Decide implements gate.Check.
-func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) (first error) {
-	var items []*gate.Job
+// Decide implements presend.Check.
+func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) (first error) {
+	var items []*presend.Job
 	for _, j := range jobs {
 		if j.DigestWindow > 0 {
 			items = append(items, j)
@@ -123,7 +123,7 @@ func (c Check) closeSeparately(ctx context.Context, now time.Time, batch []*wind
 }
 
 // windowsOf groups items by bucket. It makes them all wait, in case no time is left for their digests.
-func windowsOf(items []*gate.Job) (windows []*window) {
+func windowsOf(items []*presend.Job) (windows []*window) {
 	type key struct {
 		store.DigestBucket
 		endpoint string
@@ -142,7 +142,7 @@ func windowsOf(items []*gate.Job) (windows []*window) {
 			windows = append(windows, w)
 		}
 		w.jobs, w.zones = append(w.jobs, j), append(w.zones, j.TimeZone)
-		j.Verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest}
+		j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest}
 	}
 	return windows
 }

@@ -1,4 +1,4 @@
-// Package digest combines items into digests at the pre-send gate.
+// Package digest combines items into digests in the pre-send checks.
 //
 // An item becomes due at the end of its own window, so claiming one closes the window of its whole bucket. One
 // transaction then stores the digests of several windows and ends their items. No row represents an open window, so

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
@@ -54,11 +54,11 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 			w.waitForSlot()
 		}
 	}
-	return slices.DeleteFunc(open, func(w *window) bool { return w.wait.Action == gate.Wait }), nil
+	return slices.DeleteFunc(open, func(w *window) bool { return w.wait.Action == presend.Wait }), nil
 }
 
 func (w *window) waitForSlot() {
-	w.items, w.wait = nil, gate.Verdict{Action: gate.Wait, Reason: store.WaitsForRateLimit, Until: w.admission.At, Delay: w.opensIn}
+	w.items, w.wait = nil, presend.Verdict{Action: presend.Wait, Reason: store.WaitsForRateLimit, Until: w.admission.At, Delay: w.opensIn}
 	if w.admission.OverQuota {
 		w.wait.Reason = w.quota.WaitsFor
 	}
@@ -85,7 +85,7 @@ func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) 
 	return err
 }
 
-func isHigh(j *gate.Job) bool { return j.Priority == store.HighPriority }
+func isHigh(j *presend.Job) bool { return j.Priority == store.HighPriority }
 
 // graceOf returns how long items wait for a limit that would drop them. Under one digest a day, yesterday's digest still
 // counts for a moment when today's quiet hours end, or for an hour after the clocks change.
@@ -113,11 +113,11 @@ func withoutDrop(q *ratelimit.Quota) *ratelimit.Quota {
 }
 
 // verdictIn returns the category's verdict on a digest in the given time zone.
-func (c Check) verdictIn(ctx context.Context, now time.Time, w *window, zone string) (gate.Verdict, error) {
+func (c Check) verdictIn(ctx context.Context, now time.Time, w *window, zone string) (presend.Verdict, error) {
 	item := *w.jobs[0].Claimed
 	item.TimeZone = zone
-	digest := &gate.Job{Claimed: &item}
-	err := c.Category.Decide(ctx, now, []*gate.Job{digest})
+	digest := &presend.Job{Claimed: &item}
+	err := c.Category.Decide(ctx, now, []*presend.Job{digest})
 	return digest.Verdict, err
 }
 
@@ -130,14 +130,14 @@ const (
 
 // withinTenantQuotas stops the items that have no quota or budget left for a digest, and returns the rest. It reserves
 // nothing, because a reservation belongs to a claim.
-func (c Check) withinTenantQuotas(ctx context.Context, items []*gate.Job) ([]*gate.Job, error) {
+func (c Check) withinTenantQuotas(ctx context.Context, items []*presend.Job) ([]*presend.Job, error) {
 	type partition struct {
 		tenant, channel string
 		priority        int16
 	}
-	verdicts := make(map[partition]gate.Verdict)
+	verdicts := make(map[partition]presend.Verdict)
 	var first error
-	items = slices.DeleteFunc(items, func(j *gate.Job) bool {
+	items = slices.DeleteFunc(items, func(j *presend.Job) bool {
 		f := partition{j.Tenant, j.Channel, j.Priority}
 		v, known := verdicts[f]
 		if !known {
@@ -145,32 +145,32 @@ func (c Check) withinTenantQuotas(ctx context.Context, items []*gate.Job) ([]*ga
 			v, err = c.quotaVerdict(ctx, j)
 			verdicts[f], first = v, cmp.Or(first, err)
 		}
-		if v.Action != gate.Pass {
+		if v.Action != presend.Pass {
 			j.Verdict = v
 		}
-		return v.Action != gate.Pass
+		return v.Action != presend.Pass
 	})
 	return items, first
 }
 
-func (c Check) quotaVerdict(ctx context.Context, j *gate.Job) (gate.Verdict, error) {
+func (c Check) quotaVerdict(ctx context.Context, j *presend.Job) (presend.Verdict, error) {
 	r, _ := c.Tenants.Request(j.Claimed, j.Token, c.Tenants.Of(j.Tenant))
 	if r.Budgets == nil && !r.Limits.HasQuota(j.Channel) {
-		return gate.Verdict{}, nil
+		return presend.Verdict{}, nil
 	}
 	requests := []tenant.Request{r}
 	state := tenant.StateFor(requests...)
 	if err := c.Store.ReadTenantState(ctx, c.Pool, state); err != nil {
-		return gate.Verdict{Action: gate.Wait, Reason: store.WaitsForPolicy, Delay: retryAfter}, err
+		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: retryAfter}, err
 	}
 	tenant.Decide(state, requests, 0)
 	switch left := requests[0].RetryAt.Sub(state.Now); {
 	case !requests[0].OverQuota:
-		return gate.Verdict{}, nil
+		return presend.Verdict{}, nil
 	case left < minHold:
-		return gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest, Delay: max(left, retryAfter)}, nil
+		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest, Delay: max(left, retryAfter)}, nil
 	default:
 		c.Tenants.HoldRefused(&requests[0], time.Now().Add(min(left, maxHold)))
-		return gate.Verdict{Action: gate.Release}, nil
+		return presend.Verdict{Action: presend.Release}, nil
 	}
 }

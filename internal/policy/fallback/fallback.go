@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/policy/category"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
@@ -22,7 +22,7 @@ const (
 	lateAfter = 2 * time.Second
 )
 
-// Check implements gate.Check. It must follow the category's check, whose limits it reads.
+// Check implements presend.Check. It must follow the category's check, whose limits it reads.
 type Check struct {
 	Store        *store.Store
 	Pool         *pgxpool.Pool
@@ -36,16 +36,16 @@ func (Check) Applies(job *store.Claimed) bool { return job.Superseded() || job.F
 
 // pair is a claimed fallback with what is known about its primary.
 type pair struct {
-	*gate.Job
+	*presend.Job
 	store.FallbackVerdict
 }
 
 // Decide passes the fallbacks that are needed.
-func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) error {
+func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
 	var ids []uuid.UUID
 	for _, j := range jobs {
 		if j.Superseded() {
-			j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: "fallback_started"}
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: "fallback_started"}
 		} else {
 			ids = append(ids, j.ID)
 		}
@@ -64,7 +64,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) erro
 		if err := step(ctx, now, pairs); err != nil {
 			return err
 		}
-		pairs = slices.DeleteFunc(pairs, func(p pair) bool { return p.Action != gate.Pass })
+		pairs = slices.DeleteFunc(pairs, func(p pair) bool { return p.Action != presend.Pass })
 	}
 	for _, p := range pairs {
 		p.Verdict.Displaces = p.FallbackVerdict.Displaces
@@ -76,31 +76,31 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) erro
 }
 
 // Stop returns the verdict for a fallback that may not start.
-func Stop(v store.FallbackVerdict, now time.Time) gate.Verdict {
+func Stop(v store.FallbackVerdict, now time.Time) presend.Verdict {
 	switch {
 	case v.Unused:
-		return gate.Verdict{Action: gate.Cancel, Reason: store.ReasonFallbackUnused}
+		return presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
 	case v.Until.After(now):
 		return wait(v.Until.Sub(now))
 	}
 	return wait(recheckAfter)
 }
 
-func wait(d time.Duration) gate.Verdict {
-	return gate.Verdict{Action: gate.Wait, Reason: store.WaitsForFallback, Delay: d}
+func wait(d time.Duration) presend.Verdict {
+	return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForFallback, Delay: d}
 }
 
 // applyOptOuts cancels the fallbacks of people who have opted out at their primary's address. The primary may not have passed
-// the gate yet, or may have failed before the opt-out.
+// the pre-send checks yet, or may have failed before the opt-out.
 func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) error {
-	var primaries, fallbacks []*gate.Job
+	var primaries, fallbacks []*presend.Job
 	for _, p := range pairs {
 		for _, primary := range p.Primaries {
 			if c.Suppressions.Applies(p.Claimed) && primary.Recipient != "" {
 				primary.Category = p.Category
 				primary.User = p.User
 				primary.Rules = p.Rules
-				primaries, fallbacks = append(primaries, &gate.Job{Claimed: &primary}), append(fallbacks, p.Job)
+				primaries, fallbacks = append(primaries, &presend.Job{Claimed: &primary}), append(fallbacks, p.Job)
 			}
 		}
 	}
@@ -110,7 +110,7 @@ func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) erro
 	stopped, err := c.Suppressions.StopFallbacks(ctx, primaries)
 	for i := range stopped {
 		if stopped[i] {
-			fallbacks[i].Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonFallbackUnused}
+			fallbacks[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
 		}
 	}
 	return err

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -17,7 +17,7 @@ import (
 // job waits until the group is resumed.
 const recheckAfter = time.Second
 
-// Check implements gate.Check.
+// Check implements presend.Check.
 type Check struct {
 	Store *store.Store
 	Pool  *pgxpool.Pool
@@ -29,7 +29,7 @@ func (Check) Applies(job *store.Claimed) bool {
 }
 
 // Decide stops cancelled jobs and the jobs of paused groups.
-func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	groups, ids := make(map[store.GroupKey]bool), make([]uuid.UUID, len(jobs))
 	for i, j := range jobs {
 		groups[keyOf(j)], ids[i] = true, j.ID
@@ -41,14 +41,14 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error 
 	for _, j := range jobs {
 		switch {
 		case j.Withdrawn != "":
-			j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: j.Withdrawn}
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: j.Withdrawn}
 		case stops.Cancelled(keyOf(j), j.ID): // a marked job's own reason takes precedence when it is recorded
-			j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: "group_cancelled"}
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: "group_cancelled"}
 		case !stops.PausedAt(keyOf(j)).IsZero():
-			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForGroup, Delay: recheckAfter}
+			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForGroup, Delay: recheckAfter}
 		}
 	}
 	return nil
 }
 
-func keyOf(j *gate.Job) store.GroupKey { return store.GroupKey{Tenant: j.Tenant, Name: j.Group} }
+func keyOf(j *presend.Job) store.GroupKey { return store.GroupKey{Tenant: j.Tenant, Name: j.Group} }

@@ -9,19 +9,19 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 const (
-	// lateAfter exceeds gate.MaxAge, so that a second check of a punctual job costs no statement.
+	// lateAfter exceeds presend.MaxAge, so that a second check of a punctual job costs no statement.
 	lateAfter = 2 * time.Second
 	// burst is how early a job may start. Without it, jobs that are claimed together would keep losing their place in a
 	// lagging queue.
 	burst = time.Second
 )
 
-// Check implements gate.Check.
+// Check implements presend.Check.
 type Check struct {
 	Store *store.Store
 	Pool  *pgxpool.Pool
@@ -31,7 +31,7 @@ type Check struct {
 func (Check) Applies(job *store.Claimed) bool { return job.RedriveLimited }
 
 // Decide staggers late jobs again. A job passes if it would expire while waiting.
-func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) error {
+func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
 	var late []uuid.UUID
 	for _, j := range jobs {
 		if max(now.Sub(j.NextAttemptAt), j.Overdue) > lateAfter {
@@ -50,7 +50,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) erro
 			j.RedriveLimited = false // a second check must not book another start
 		}
 		if delay := due[j.ID].Sub(now); delay > burst && (j.ExpiresIn == 0 || delay+lateAfter < j.ExpiresIn) {
-			j.Verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForRedrive, Delay: delay, Until: due[j.ID]}
+			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForRedrive, Delay: delay, Until: due[j.ID]}
 		}
 	}
 	return nil

@@ -1,8 +1,8 @@
 // Package resolve is the pre-send check for jobs that need the application's hooks: Resolve for a user, and Prepare for a
 // template.
 //
-// The gate must not wait for the application. The engine therefore calls Check.Resolve on a goroutine of its own, and the
-// gate only applies the result.
+// The pre-send checks must not wait for the application. The engine therefore calls Check.Resolve on a goroutine of its own, and the
+// checks only apply the result.
 package resolve
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/policy/category"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -49,13 +49,13 @@ type Target struct {
 	Essential bool
 	HasLink   bool // its category has unsubscribe links
 
-	gate.Resolution        // without a Verdict
-	Unreachable     string // the error code
-	Invalid         string // the field that the hook set to an invalid value
-	InvalidZone     bool   // the job keeps its own, because a bad zone must not stop a login code
+	presend.Resolution        // without a Verdict
+	Unreachable        string // the error code
+	Invalid            string // the field that the hook set to an invalid value
+	InvalidZone        bool   // the job keeps its own, because a bad zone must not stop a login code
 }
 
-// Check implements gate.Check. It must precede the checks that depend on the address or the time zone.
+// Check implements presend.Check. It must precede the checks that depend on the address or the time zone.
 type Check struct {
 	Store      *store.Store
 	Pool       *pgxpool.Pool
@@ -74,7 +74,7 @@ type Check struct {
 }
 
 // Resolve returns the result for each of the jobs, which have a user and the same priority. It returns as soon as ctx is done.
-func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resolution {
+func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []presend.Resolution {
 	call, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	policies, err := c.Categories.Policies(call, jobs)
@@ -82,7 +82,7 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resol
 		if ctx.Err() == nil {
 			c.Logger.Warn("worker.gate_failed", "jobs", len(jobs), "error", store.Describe(err))
 		}
-		return slices.Repeat([]gate.Resolution{{Verdict: c.wait(ctx, store.WaitsForPolicy)}}, len(jobs))
+		return slices.Repeat([]presend.Resolution{{Verdict: c.wait(ctx, store.WaitsForPolicy)}}, len(jobs))
 	}
 	results := c.resolveJobs(ctx, call, jobs, policies)
 	c.joinBuckets(ctx, call, jobs, policies, results)
@@ -90,8 +90,8 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []gate.Resol
 }
 
 // resolveJobs asks the hook about the jobs themselves. call is ctx with the hook's timeout.
-func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy) []gate.Resolution {
-	results := make([]gate.Resolution, len(jobs))
+func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy) []presend.Resolution {
+	results := make([]presend.Resolution, len(jobs))
 	targets, positions := make([]Target, 0, len(jobs)), make([]int, 0, len(jobs))
 	for i, j := range jobs {
 		// The digest is resolved in place of its items. They need only the time zone, because they wait in quiet hours.
@@ -113,8 +113,8 @@ func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, po
 	for n, i := range positions {
 		if err != nil {
 			results[i].Verdict, results[i].CallFailed = c.wait(ctx, store.WaitsForResolve), true
-		} else if results[i] = c.resultOf(&targets[n]); refused[jobs[i].FallbackFor] && results[i].Verdict.Action != gate.Cancel {
-			results[i].Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonFallbackUnused}
+		} else if results[i] = c.resultOf(&targets[n]); refused[jobs[i].FallbackFor] && results[i].Verdict.Action != presend.Cancel {
+			results[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
 		}
 	}
 	return results
@@ -122,11 +122,11 @@ func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, po
 
 // joinBuckets moves a user's digest items to the current address, if some of them have another address than the claimed ones.
 // One bucket then has them all. The hook leaves a device's items where they are.
-func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy, results []gate.Resolution) {
+func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy, results []presend.Resolution) {
 	items := map[store.DigestBucket][]int{} // by the bucket without its address
 	var claimed []Target
 	for i, j := range jobs {
-		if j.DigestWindow > 0 && results[i].Verdict.Action == gate.Pass {
+		if j.DigestWindow > 0 && results[i].Verdict.Action == presend.Pass {
 			key := anyAddress(j)
 			if items[key] = append(items[key], i); len(items[key]) == 1 {
 				claimed = append(claimed, newTarget(j, policies[i]))
@@ -136,7 +136,7 @@ func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, po
 	delay := func(targets []Target, reason string) {
 		for i := range targets {
 			for _, n := range items[anyAddress(&targets[i].Job)] {
-				results[n] = gate.Resolution{Verdict: c.wait(ctx, reason), CallFailed: reason == store.WaitsForResolve}
+				results[n] = presend.Resolution{Verdict: c.wait(ctx, reason), CallFailed: reason == store.WaitsForResolve}
 			}
 		}
 	}
@@ -300,28 +300,28 @@ func (c *Check) logFailure(err error, jobs int) {
 }
 
 // wait returns the verdict after a failure. During a shutdown, the job keeps its place.
-func (c *Check) wait(ctx context.Context, reason string) gate.Verdict {
+func (c *Check) wait(ctx context.Context, reason string) presend.Verdict {
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return gate.Verdict{Action: gate.Release}
+		return presend.Verdict{Action: presend.Release}
 	}
 	c.failedAt.Store(new(time.Now()))
-	return gate.Verdict{Action: gate.Wait, Reason: reason, Delay: retryAfter + rand.N(2*retryAfter)}
+	return presend.Verdict{Action: presend.Wait, Reason: reason, Delay: retryAfter + rand.N(2*retryAfter)}
 }
 
-func (c *Check) resultOf(t *Target) gate.Resolution {
+func (c *Check) resultOf(t *Target) presend.Resolution {
 	j, r := &t.Job, t.Resolution
 	if (t.Invalid != "" || t.InvalidZone) && logNow(&c.invalidLog) {
 		c.Logger.Error("job.resolve_invalid", "jobId", j.ID, "channel", j.Channel, "field", cmp.Or(t.Invalid, "TimeZone"))
 	}
 	switch {
 	case j.DigestWindow > 0:
-		return gate.Resolution{TimeZone: r.TimeZone}
+		return presend.Resolution{TimeZone: r.TimeZone}
 	case t.Invalid != "":
-		return gate.Resolution{Verdict: gate.Verdict{Action: gate.Wait, Reason: store.WaitsForResolve, Delay: invalidFor}}
+		return presend.Resolution{Verdict: presend.Verdict{Action: presend.Wait, Reason: store.WaitsForResolve, Delay: invalidFor}}
 	case t.Unreachable != "":
-		r.Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonUnreachable, Code: t.Unreachable}
+		r.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonUnreachable, Code: t.Unreachable}
 	case r.Recipient != "" && !canMove(j):
-		r.Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonUnreachable, Code: store.CodeAddressChanged}
+		r.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonUnreachable, Code: store.CodeAddressChanged}
 	}
 	return r
 }
@@ -333,7 +333,7 @@ func canMove(j *store.Claimed) bool {
 }
 
 // Unrendered returns the verdict on a job whose payload is still a template after Prepare. Another worker may render it.
-func (c *Check) Unrendered(ctx context.Context, j *store.Claimed) gate.Verdict {
+func (c *Check) Unrendered(ctx context.Context, j *store.Claimed) presend.Verdict {
 	if logNow(&c.unrenderedLog) {
 		c.Logger.Warn("job.unrendered", "jobId", j.ID, "channel", j.Channel)
 	}
@@ -360,19 +360,19 @@ func (c *Check) DelayedUntil(job *store.Claimed, now time.Time) time.Time {
 	return now.Add(-time.Since(c.StartedAt))
 }
 
-// Applies implements gate.Check.
+// Applies implements presend.Check.
 func (c *Check) Applies(job *store.Claimed) bool {
 	return job.User != "" || (job.Templated && !c.Hooks.Has(store.HookPrepare))
 }
 
 // Decide applies the results of Resolve. A job without one needs a hook that this worker lacks, so it is left to the others.
-func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	var moves []store.Move
 	for _, j := range jobs {
 		switch r := j.Resolved; {
 		case r == nil:
-			j.Verdict = gate.Verdict{Action: gate.Release}
-		case r.Verdict.Action != gate.Pass:
+			j.Verdict = presend.Verdict{Action: presend.Release}
+		case r.Verdict.Action != presend.Pass:
 			j.Verdict = r.Verdict
 		case r.Recipient != "":
 			moves = append(moves, store.Move{
@@ -391,12 +391,12 @@ func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error
 	}
 	for _, j := range jobs {
 		switch {
-		case j.Action != gate.Pass || j.Resolved.Recipient == "":
+		case j.Action != presend.Pass || j.Resolved.Recipient == "":
 		case slices.Contains(moved, j.ID):
 			c.Logger.Debug("job.moved", "jobId", j.ID, "channel", j.Channel)
-			j.Verdict = gate.Verdict{Action: gate.Done, Until: j.NextAttemptAt}
+			j.Verdict = presend.Verdict{Action: presend.Done, Until: j.NextAttemptAt}
 		default: // it was cancelled meanwhile, and its next claim ends it
-			j.Verdict = gate.Verdict{Action: gate.Release, Delay: time.Millisecond}
+			j.Verdict = presend.Verdict{Action: presend.Release, Delay: time.Millisecond}
 		}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/resolve"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
@@ -17,7 +17,7 @@ import (
 // minRefund keeps the normal delay of a claim from causing a statement.
 const minRefund = time.Second
 
-// Check implements gate.Check. It stops no job.
+// Check implements presend.Check. It stops no job.
 type Check struct {
 	Store   *store.Store
 	Pool    *pgxpool.Pool
@@ -31,7 +31,7 @@ func (Check) Applies(job *store.Claimed) bool {
 }
 
 // Decide extends the retry periods of the jobs that were held.
-func (c Check) Decide(ctx context.Context, now time.Time, jobs []*gate.Job) error {
+func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
 	overdue := make([]store.Overdue, len(jobs))
 	for i, j := range jobs {
 		overdue[i] = store.Overdue{ID: j.ID, Token: j.Token, TenantUntil: c.Tenants.DelayedUntil(j.Claimed, now)}

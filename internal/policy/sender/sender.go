@@ -17,7 +17,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/mailsyntax"
 )
@@ -50,7 +50,7 @@ func Normalize(entries []string) (list []string, field, rule string) {
 // MayName reports whether a payload may name a sender. It misses an escaped member name, which is left to the worker.
 func MayName(payload []byte) bool { return bytes.Contains(payload, []byte(`"from"`)) }
 
-// Cache keeps the lists that scheduling has read for gate.CacheFor, so that a burst of requests shares one read.
+// Cache keeps the lists that scheduling has read for presend.CacheFor, so that a burst of requests shares one read.
 type Cache struct {
 	Store *store.Store
 	// Disabled is for a pool on which one caller may not see the list that another needs.
@@ -69,7 +69,7 @@ func (c *Cache) Clear() { c.current.Store(nil) }
 // Lists returns the tenants' lists. A tenant without one has nil.
 func (c *Cache) Lists(ctx context.Context, q store.Querier, tenants []string) (map[string][]string, error) {
 	g := c.current.Load()
-	if g == nil || time.Since(g.began) >= gate.CacheFor {
+	if g == nil || time.Since(g.began) >= presend.CacheFor {
 		g = &generation{began: time.Now()}
 		c.current.Store(g)
 	}
@@ -95,20 +95,20 @@ func (c *Cache) Lists(ctx context.Context, q store.Querier, tenants []string) (m
 	return lists, nil
 }
 
-// Check attaches each job's list at the pre-send gate. It stops no job, because only the provider knows its configured list
+// Check attaches each job's list in the pre-send checks. It stops no job, because only the provider knows its configured list
 // and sees the final payload.
 type Check struct {
 	Store *store.Store
 	Pool  *pgxpool.Pool
 }
 
-// Applies implements gate.Check.
+// Applies implements presend.Check.
 func (Check) Applies(job *store.Claimed) bool {
 	return job.Rules.Has(store.RuleSenders) && job.Tenant != ""
 }
 
-// Decide implements gate.Check.
-func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+// Decide implements presend.Check.
+func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	tenants := make([]string, len(jobs))
 	for i, j := range jobs {
 		tenants[i] = j.Tenant

@@ -5,11 +5,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Check implements gate.Check.
+// Check implements presend.Check.
 type Check struct{}
 
 // Applies reports whether the job is sensitive and has no payload.
@@ -18,9 +18,9 @@ func (Check) Applies(job *store.Claimed) bool {
 }
 
 // Decide cancels the jobs.
-func (Check) Decide(_ context.Context, _ time.Time, jobs []*gate.Job) error {
+func (Check) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) error {
 	for _, j := range jobs {
-		j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: "payload_erased"}
+		j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: "payload_erased"}
 	}
 	return nil
 }

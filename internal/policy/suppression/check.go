@@ -1,4 +1,4 @@
-// Package suppression applies the suppression list at the pre-send gate.
+// Package suppression applies the suppression list in the pre-send checks.
 //
 // Each claim and handoff also returns store.Rules, which says whether the suppression list has any entry, or any user has
 // opted out. An empty list therefore needs no lookup. Otherwise, a pre-send check looks up each address in an index of
@@ -21,7 +21,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/policy/category"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -36,7 +36,7 @@ type Check struct {
 	International func(channel, address string) string
 }
 
-// Applies implements gate.Check. A user's digest item is exempt, because its digest may go to another address.
+// Applies implements presend.Check. A user's digest item is exempt, because its digest may go to another address.
 func (Check) Applies(job *store.Claimed) bool {
 	return job.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && (job.User == "" || job.DigestWindow == 0)
 }
@@ -44,8 +44,8 @@ func (Check) Applies(job *store.Claimed) bool {
 // span locates a job's addresses in the lookup: the forms of its recipient from start, and the rest from copies.
 type span struct{ start, copies, end int }
 
-// Decide implements gate.Check.
-func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+// Decide implements presend.Check.
+func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	l, err := c.lookUp(ctx, jobs)
 	if len(l.entries) == 0 || err != nil {
 		return err
@@ -53,11 +53,11 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error 
 	for i, j := range jobs {
 		s := l.spans[i]
 		if reason, _ := l.reason(j, j.User, l.addresses[s.start:s.copies]...); reason != "" {
-			j.Verdict = gate.Verdict{Action: gate.Cancel, Reason: store.ReasonSuppressed, Code: reason}
+			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonSuppressed, Code: reason}
 		} else if reason, _ := l.reason(j, "", l.addresses[s.copies:s.end]...); reason != "" {
 			c.dropCopies(j, &l)
 		}
-		if j.Action == gate.Pass && j.Tenant != "" {
+		if j.Action == presend.Pass && j.Tenant != "" {
 			c.warnOfTenantless(j, &l, l.addresses[s.start:s.end])
 		}
 	}
@@ -67,7 +67,7 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error 
 // warnOfTenantless logs an entry that was probably meant for all tenants. An entry that a job or a user caused has the right
 // tenant. The job gets no warning, because its tenant must not learn of the entry. It logs at most once a minute, because a
 // campaign can pass thousands of entries.
-func (c Check) warnOfTenantless(j *gate.Job, l *list, addresses []string) {
+func (c Check) warnOfTenantless(j *presend.Job, l *list, addresses []string) {
 	last := c.WarnedAt.Load()
 	if last != nil && time.Since(*last) < time.Minute {
 		return
@@ -87,7 +87,7 @@ func (c Check) warnOfTenantless(j *gate.Job, l *list, addresses []string) {
 }
 
 // StopFallbacks reports for each primary whether an entry for its address also stops its fallback.
-func (c Check) StopFallbacks(ctx context.Context, primaries []*gate.Job) ([]bool, error) {
+func (c Check) StopFallbacks(ctx context.Context, primaries []*presend.Job) ([]bool, error) {
 	l, err := c.lookUp(ctx, primaries)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (c Check) StopFallbacks(ctx context.Context, primaries []*gate.Job) ([]bool
 	return stopped, nil
 }
 
-func (c Check) lookUp(ctx context.Context, jobs []*gate.Job) (l list, err error) {
+func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (l list, err error) {
 	l.addresses, l.spans = make([]string, 0, len(jobs)), make([]span, len(jobs))
 	for i, j := range jobs {
 		endpoint, copies := inspect(j.Payload)
@@ -136,7 +136,7 @@ func (c Check) lookUp(ctx context.Context, jobs []*gate.Job) (l list, err error)
 }
 
 // addUserOptOuts adds users' opt-outs for the addresses that a job names without their user.
-func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*gate.Job) error {
+func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*presend.Job) error {
 	var f store.SuppressionFilter
 	for i, j := range jobs {
 		s := l.spans[i]
@@ -158,7 +158,7 @@ func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*gate.Job) er
 }
 
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
-func (c Check) dropCopies(j *gate.Job, l *list) {
+func (c Check) dropCopies(j *presend.Job, l *list) {
 	j.Payload = withoutCopies(j.Payload, func(member string, index int, address string) bool {
 		reason, _ := l.reason(j, "", c.Canonical(j.Channel, address))
 		if reason != "" {
@@ -179,7 +179,7 @@ type list struct {
 
 // reason returns why j must not be sent to one of the addresses, or "". It prefers a reason that also stops j's fallback.
 // user is the one whom the addresses stand for, if that is known.
-func (l *list) reason(j *gate.Job, user string, addresses ...string) (reason string, stopsFallback bool) {
+func (l *list) reason(j *presend.Job, user string, addresses ...string) (reason string, stopsFallback bool) {
 	for _, address := range addresses {
 		for _, e := range l.entries[address] {
 			p := l.policies[category.Key(j.Tenant, j.Category)]

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -16,14 +16,14 @@ func (ls *Limits) Applies(job *store.Claimed) bool {
 }
 
 // Decide releases the jobs of held tenants.
-func (ls *Limits) Decide(ctx context.Context, _ time.Time, jobs []*gate.Job) error {
+func (ls *Limits) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	if err := ls.refreshFor(ctx, jobs); err != nil {
 		return err
 	}
 	local := time.Now()
 	for _, j := range jobs {
 		if ls.Held(j.Tenant, j.Channel, j.Priority, local) {
-			j.Action = gate.Release
+			j.Action = presend.Release
 		}
 	}
 	return nil

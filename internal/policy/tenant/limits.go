@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -152,12 +152,12 @@ func (e *entry) held(s scope, now time.Time) bool {
 	return ok && now.Before(until.(time.Time))
 }
 
-// Refresh reads the recent changes if the copy is older than gate.CacheFor.
+// Refresh reads the recent changes if the copy is older than presend.CacheFor.
 func (ls *Limits) Refresh(ctx context.Context) error {
 	ls.refreshing.Lock()
 	defer ls.refreshing.Unlock()
 	began := time.Now()
-	if began.Sub(ls.readAt) < gate.CacheFor {
+	if began.Sub(ls.readAt) < presend.CacheFor {
 		return nil
 	}
 	if began.Sub(ls.reloadedAt) >= reloadEvery {
@@ -178,7 +178,7 @@ func (ls *Limits) Refresh(ctx context.Context) error {
 
 // refreshFor is like Refresh, but also reads the limits of jobs that became due after the last refresh. A change therefore
 // applies to every job that is scheduled after it.
-func (ls *Limits) refreshFor(ctx context.Context, jobs []*gate.Job) error {
+func (ls *Limits) refreshFor(ctx context.Context, jobs []*presend.Job) error {
 	if err := ls.Refresh(ctx); err != nil {
 		return err
 	}

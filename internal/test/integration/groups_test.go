@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -103,7 +103,7 @@ func TestPauseAndCancelStopPrefetchedJobs(t *testing.T) {
 	b.awaitCount(notifyq.StatusProcessing, 3)
 	require.NoError(t, b.client.Group("paused").Pause(t.Context(), notifyq.Operation{}))
 	b.cancelGroup("cancelled")
-	time.Sleep(gate.MaxAge + gate.CacheFor)
+	time.Sleep(presend.MaxAge + presend.CacheFor)
 	results <- nil
 	require.Zero(t, b.await(cancelled, notifyq.StatusCancelled).AttemptCount)
 	b.awaitPaused(1)
@@ -119,7 +119,7 @@ func TestCancelledGroupCanBeUsedAgain(t *testing.T) {
 	require.Equal(t, notifyq.GroupCancellation{Cancelled: 1000, More: true}, b.cancelGroup("g"))
 	require.True(t, b.groupProgress("g").Cancelling)
 	fresh := b.schedule(memberOf("g"))
-	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) { // blocks the sweep, so that only the gate stops the due jobs
+	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) { // blocks the sweep, so that only the pre-send checks stop the due jobs
 		_, err := tx.Exec(t.Context(), b.sql("select from @groups for update"))
 		require.NoError(t, err)
 		b.run(p)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
@@ -112,7 +112,7 @@ func TestSystemAnOldResultOfResolveIsNotUsed(t *testing.T) {
 	})
 	cfg.Prepare = func(context.Context, *notifyq.Delivery) error {
 		prepared.Store(true)
-		time.Sleep(gate.MaxAge) // the result ages in real time, and a longer delay changes nothing
+		time.Sleep(presend.MaxAge) // the result ages in real time, and a longer delay changes nothing
 		return nil
 	}
 	b.start(cfg)

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 )
 
 func (b *bundle) addSuppression(s notifyq.Suppression) notifyq.Suppression {
@@ -173,7 +173,7 @@ func TestSuppressionAddedDuringSlowPrepareApplies(t *testing.T) {
 	cfg := b.config(accepting())
 	cfg.Prepare = func(ctx context.Context, d *notifyq.Delivery) error {
 		_, err := b.client.Suppressions().Add(ctx, notifyq.Suppression{Channel: d.Channel, Address: d.Recipient}, operator)
-		time.Sleep(gate.MaxAge)
+		time.Sleep(presend.MaxAge)
 		return err
 	}
 	id := b.schedule()

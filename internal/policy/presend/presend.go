@@ -1,4 +1,4 @@
-package gate
+package presend
 
 import (
 	"cmp"
@@ -32,7 +32,7 @@ type Maintainer interface {
 	Task(db maintenance.Database, wake func()) maintenance.Task
 }
 
-// Job is a claim at the gate.
+// Job is a claim in the pre-send checks.
 type Job struct {
 	*store.Claimed
 	Token    uuid.UUID

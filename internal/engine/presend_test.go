@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -25,7 +25,7 @@ func TestStoppedBacklogIsClaimedAndRecordedInSmallSteps(t *testing.T) {
 	jobs := make([]*Job, claimSize)
 	for i := range jobs {
 		jobs[i] = jobOf("A", normal)
-		jobs[i].verdict = gate.Verdict{Action: gate.Wait, Reason: store.WaitsForGroup}
+		jobs[i].verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForGroup}
 	}
 	cj.channels[0].latency.mean = 50 * time.Millisecond
 	cj.channels[0].noteStopped(jobs, now)
@@ -41,25 +41,25 @@ type passingCheck struct{}
 
 func (passingCheck) Applies(*store.Claimed) bool { return true }
 
-func (passingCheck) Decide(context.Context, time.Time, []*gate.Job) error { return nil }
+func (passingCheck) Decide(context.Context, time.Time, []*presend.Job) error { return nil }
 
 func TestAdmittedJobStartsAfterItsLimitIsRemoved(t *testing.T) {
 	t.Parallel()
 	e := New(Config{
 		Channels: []ChannelConfig{{Channel: "A", Concurrency: 1}}, Concurrency: 1, BatchSize: 1, Lease: time.Minute,
-		Checks: gate.Checks{passingCheck{}}, Logger: slog.New(slog.DiscardHandler), Random: func() float64 { return 0 },
+		Checks: presend.Checks{passingCheck{}}, Logger: slog.New(slog.DiscardHandler), Random: func() float64 { return 0 },
 	})
 	e.calls = t.Context()
 	j := jobOf("A", normal)
 	e.jobs.channels[0].attach(j)
-	j.verdict.Quota, j.admittedAt = &ratelimit.Quota{}, time.Now().Add(-2*gate.MaxAge)
+	j.verdict.Quota, j.admittedAt = &ratelimit.Quota{}, time.Now().Add(-2*presend.MaxAge)
 	e.check(t.Context(), []*Job{j})
 	free, _ := e.starter.splitByAdmission([]*Job{j})
 	require.Len(t, free, 1)
 	require.Empty(t, e.starter.unready(free, j.checkedAt), "it would be queued again forever")
 }
 
-func TestJobsAtTheGateKeepTheirPlace(t *testing.T) {
+func TestJobsBeingCheckedKeepTheirPlace(t *testing.T) {
 	t.Parallel()
 	cj, now := newTestJobs(2*overlapFrom, 1000, ChannelConfig{Channel: "A"}), time.Now()
 	ch, jobs := cj.channels[0], make([]*Job, overlapFrom)
@@ -97,12 +97,12 @@ type blockingCheck chan struct{}
 
 func (blockingCheck) Applies(*store.Claimed) bool { return true }
 
-func (c blockingCheck) Decide(context.Context, time.Time, []*gate.Job) error {
+func (c blockingCheck) Decide(context.Context, time.Time, []*presend.Job) error {
 	<-c
 	return nil
 }
 
-func TestShutdownReleasesJobsAtTheGate(t *testing.T) {
+func TestShutdownReleasesJobsBeingChecked(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		check, q := make(blockingCheck), &oneClaim{}
@@ -111,7 +111,7 @@ func TestShutdownReleasesJobsAtTheGate(t *testing.T) {
 		}
 		e := New(Config{
 			Channels: []ChannelConfig{{Channel: "A", Concurrency: 2 * overlapFrom}}, Concurrency: 2 * overlapFrom, BatchSize: 1000,
-			PollInterval: time.Second, Lease: time.Minute, Checks: gate.Checks{check},
+			PollInterval: time.Second, Lease: time.Minute, Checks: presend.Checks{check},
 			Logger: slog.New(slog.DiscardHandler), Random: func() float64 { return 0 },
 		})
 		e.calls, e.claimer.queue = t.Context(), q
@@ -135,7 +135,7 @@ func TestShutdownReleasesJobsAtTheGate(t *testing.T) {
 func TestClaimsShrinkWhileDigestItemsAreReturned(t *testing.T) {
 	t.Parallel()
 	ch, now := &channelState{}, time.Now()
-	item := &Job{Claimed: &store.Claimed{Priority: normal}, verdict: gate.Verdict{Action: gate.Wait, Reason: store.WaitsForDigest}}
+	item := &Job{Claimed: &store.Claimed{Priority: normal}, verdict: presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest}}
 	require.Equal(t, claimSize, ch.claimLimit(now))
 	ch.noteStopped([]*Job{item}, now)
 	require.Equal(t, digestClaimSize, ch.claimLimit(now))

@@ -6,18 +6,18 @@ import (
 	"sort"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/gate"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// needsCheck reports whether j must pass the gate, or pass it again, before it starts.
+// needsCheck reports whether j must pass the pre-send checks, or pass it again, before it starts.
 func (j *Job) needsCheck(now time.Time) bool {
 	return j.resolutionOutdated(now) || j.verdictOutdated(now) && (j.rulesOutdated(now) || j.channel.checks.Apply(j.Claimed))
 }
 
 // verdictOutdated is always true after an unknown outcome, because a report can arrive at any moment.
 func (j *Job) verdictOutdated(now time.Time) bool {
-	return j.InDoubt || now.Sub(j.checkedAt) > gate.MaxAge || j.pastPolicyExpiry(now)
+	return j.InDoubt || now.Sub(j.checkedAt) > presend.MaxAge || j.pastPolicyExpiry(now)
 }
 
 // pastPolicyExpiry reports whether j may have expired since its check. A renewal of its lease sees only a stored expiry.
@@ -28,7 +28,7 @@ func (j *Job) pastPolicyExpiry(now time.Time) bool {
 // takeRecheck reports whether j's verdict became too old while it was starting, for example in a frozen process. It does so
 // only once, or a slow database would keep the job from ever starting.
 func (j *Job) takeRecheck(now time.Time) bool {
-	if j.rechecked || (now.Sub(j.checkedAt) <= gate.MaxAge && !j.resolutionOutdated(now) && !j.pastPolicyExpiry(now)) ||
+	if j.rechecked || (now.Sub(j.checkedAt) <= presend.MaxAge && !j.resolutionOutdated(now) && !j.pastPolicyExpiry(now)) ||
 		!j.channel.checks.Apply(j.Claimed) {
 		return false
 	}
@@ -39,7 +39,7 @@ func (j *Job) takeRecheck(now time.Time) bool {
 // check sets the verdicts of the jobs that a check applies to.
 func (e *Engine) check(ctx context.Context, jobs []*Job) {
 	var checked []*Job
-	var claims []gate.Job
+	var claims []presend.Job
 	now := time.Now()
 	for _, j := range jobs {
 		if j.unresolved || !j.verdictOutdated(now) {
@@ -50,7 +50,7 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 			if j.channel == nil { // the first check precedes the channel's decision
 				j.prepares = e.cfg.prepares(j.Claimed)
 			}
-			checked, claims = append(checked, j), append(claims, gate.Job{
+			checked, claims = append(checked, j), append(claims, presend.Job{
 				Claimed: j.Claimed, Token: j.Token, Resolved: j.resolution, Unprepared: j.needsPreparing() && !j.prepared,
 			})
 		}
@@ -71,19 +71,19 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 	}
 }
 
-func (j *Job) stopped() bool { return j.verdict.Action != gate.Pass }
+func (j *Job) stopped() bool { return j.verdict.Action != presend.Pass }
 
 // stop ends the claim of a job that holds no slot, as its verdict says.
 func (e *Engine) stop(j *Job) {
 	switch j.verdict.Action {
-	case gate.Done:
+	case presend.Done:
 		e.jobs.drop(j)
 		if !j.verdict.Until.IsZero() {
 			e.jobs.rewindTo(j, j.verdict.Until, time.Now().Add(time.Duration(e.clockOffset.Load())))
 		}
-	case gate.Fail:
-		e.record(outcome{job: j, kind: failedAtGate})
-	case gate.Release:
+	case presend.Fail:
+		e.record(outcome{job: j, kind: failedByCheck})
+	case presend.Release:
 		e.record(outcome{job: j, kind: released, why: whySurplus, decision: Decision{Delay: j.verdict.Delay}})
 	default:
 		e.record(outcome{job: j, kind: stopped})
@@ -99,7 +99,7 @@ func (cj *claimedJobs) rewindTo(j *Job, due, now time.Time) {
 	j.channel.priorities[j.Priority].cursorAt = now // or the claim would continue from the shared cursor
 }
 
-// withPassed returns the jobs that pass the gate.
+// withPassed returns the jobs that pass the pre-send checks.
 func (s *starter) withPassed(ctx context.Context, jobs []*Job) []*Job {
 	jobs = s.withResolved(jobs)
 	s.refreshRules(ctx, jobs)
@@ -120,7 +120,7 @@ const (
 	maxStops   = 300 // per rateWindow
 )
 
-// noteStopped makes the next claim larger if the gate stopped most jobs of this one, so that it reaches the jobs behind
+// noteStopped makes the next claim larger if the pre-send checks stopped most jobs of this one, so that it reaches the jobs behind
 // them sooner.
 func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 	type count struct{ all, stopped int }
@@ -137,11 +137,11 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 		}
 		// An item that waits for its digest shows that the claim was already too large.
 		c.all++
-		if j.stopped() && j.verdict.Action != gate.Release && j.verdict.Reason != store.WaitsForDigest {
+		if j.stopped() && j.verdict.Action != presend.Release && j.verdict.Reason != store.WaitsForDigest {
 			c.stopped++
 			// The deliveries of digests already enlarge the batch.
 			ch.stops.advance(now)
-			if ch.stops.current < maxStops && j.verdict.Action != gate.Done {
+			if ch.stops.current < maxStops && j.verdict.Action != presend.Done {
 				ch.stops.add(now)
 			}
 		}
@@ -174,7 +174,7 @@ type cachedRules struct {
 
 // rulesOutdated reports whether j has waited so long that it must obey rules that came into use after its claim.
 func (j *Job) rulesOutdated(now time.Time) bool {
-	return len(j.channel.checks) > 0 && now.Sub(j.claimedAt) > gate.MaxAge
+	return len(j.channel.checks) > 0 && now.Sub(j.claimedAt) > presend.MaxAge
 }
 
 // refreshRules keeps the last known rules if the read fails, so that claimed jobs are still sent during an outage.
@@ -184,8 +184,8 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 		if !j.rulesOutdated(now) {
 			continue
 		}
-		if now.Sub(s.rules.readAt) > gate.CacheFor {
-			ctx, cancel := context.WithTimeout(ctx, gate.MaxAge)
+		if now.Sub(s.rules.readAt) > presend.CacheFor {
+			ctx, cancel := context.WithTimeout(ctx, presend.MaxAge)
 			if inUse, err := s.e.cfg.Store.Rules(ctx, s.e.cfg.Pool); err == nil {
 				s.rules.inUse = inUse
 			}
@@ -201,7 +201,7 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 // overlapFrom is the size from which checking and starting a claim's jobs would noticeably delay the next claim.
 const overlapFrom = 128
 
-// overlaps reports whether jobs pass the gate in checkInBackground, after their claim is accounted for. They may not if that
+// overlaps reports whether jobs pass the pre-send checks in checkInBackground, after their claim is accounted for. They may not if that
 // depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Jobs with
 // a user pass it after their hook instead.
 func overlaps(plans []channelPlan, jobs []*Job) bool {
@@ -211,12 +211,12 @@ func overlaps(plans []channelPlan, jobs []*Job) bool {
 
 func (j *Job) isDigestItem() bool { return j.DigestWindow > 0 }
 
-// checkingFrom returns how many of the jobs at the gate have at least the given priority.
+// checkingFrom returns how many of the jobs in the pre-send checks have at least the given priority.
 func (ch *channelState) checkingFrom(priority int) int {
 	return sort.Search(len(ch.checking), func(i int) bool { return int(ch.checking[i].Priority) < priority })
 }
 
-// checkInBackground runs the gate on jobs while the claimer makes its next claim. Their room stays reserved meanwhile. The
+// checkInBackground runs the pre-send checks on jobs while the claimer makes its next claim. Their room stays reserved meanwhile. The
 // claimer waits for c.checking before it adds more jobs, so they stay in order, and before it stops.
 //
 // A claim with digest items is checked at once, because the next claim must find their digests. Its other jobs start first.
@@ -241,7 +241,7 @@ func digestItems(jobs []*Job) []*Job {
 	return slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.isDigestItem() })
 }
 
-// addAllButItems is like addChecked, but leaves the digest items at the gate.
+// addAllButItems is like addChecked, but leaves the digest items in the pre-send checks.
 func (cj *claimedJobs) addAllButItems(now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
