@@ -242,7 +242,7 @@ func (c *Client) mapError(what string, err error) error {
 	return c.core.DatabaseError(what, err)
 }
 
-// query runs a statement with pinned plans. For each row, it scans into targets and calls each, which may be nil.
+// query runs a statement with forced plans. For each row, it scans into targets and calls each, which may be nil.
 // An @ in the statement stands for the schema.
 func (c *Client) query(ctx context.Context, q store.Querier, sql string, args, targets []any, each func() error) error {
 	if each == nil {

@@ -104,7 +104,7 @@ returning expires_at`
 func (s *APIKeys) Create(ctx context.Context, pool *pgxpool.Pool, k APIKey, lasting time.Duration) (expires time.Time, taken bool, err error) {
 	lasts := pgtype.Int8{Int64: micros(lasting), Valid: lasting > 0}
 	scopes := column(k.Scopes, func(scope *string) pgtype.Text { return text(*scope) })
-	err = pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.create, k.Hash, text(k.Name), text(k.Tenant), scopes, lasts).Query(func(rows pgx.Rows) error {
 			taken = !rows.Next()
 			if taken {
@@ -139,7 +139,7 @@ select m.tenant, m.scopes, m.expires_at, r.until from made m, replaced r where r
 // returns false if the key does not exist or is revoked.
 func (s *APIKeys) Replace(ctx context.Context, pool *pgxpool.Pool, name string, hash []byte, grace time.Duration) (made APIKey, oldUntil time.Time, found bool, err error) {
 	made = APIKey{Hash: hash, Name: name}
-	err = pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.lock)
 		b.Queue(s.replace, text(name), hash, micros(grace)).Query(func(rows pgx.Rows) error {
 			if found = rows.Next(); !found {
@@ -163,7 +163,7 @@ select (select count(*) from revoked), exists(select from @api_keys k where k.na
 // Revoke revokes the named key and its still-valid predecessors. It returns their number and whether the name ever
 // existed.
 func (s *APIKeys) Revoke(ctx context.Context, pool *pgxpool.Pool, name string) (ended int, known bool, err error) {
-	err = pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.revoke, text(name)).QueryRow(func(row pgx.Row) error { return row.Scan(&ended, &known) })
 	})
 	return ended, known, err
@@ -205,7 +205,7 @@ func (s *ConsoleSessions) Secret(ctx context.Context) (secret []byte, err error)
 	}
 	offered := make([]byte, 32)
 	_, _ = rand.Read(offered) // never fails
-	err = pipeline(ctx, s.pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	err = pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.make, offered)
 		read(b)
 	})
@@ -221,7 +221,7 @@ const (
 
 // End records a sign-out. expires is the latest time at which a cookie of the session could be valid.
 func (s *ConsoleSessions) End(ctx context.Context, session uuid.UUID, expires time.Time) error {
-	return pipeline(ctx, s.pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	return pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.prune)
 		b.Queue(s.end, pgUUID(session), optionalTime(expires))
 	})
@@ -229,7 +229,7 @@ func (s *ConsoleSessions) End(ctx context.Context, session uuid.UUID, expires ti
 
 // Ended reports whether the session's user has signed out.
 func (s *ConsoleSessions) Ended(ctx context.Context, session uuid.UUID) (ended bool, err error) {
-	err = pinnedRead(ctx, s.pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, s.pool, func(b *pgx.Batch) {
 		b.Queue(s.ended, pgUUID(session)).QueryRow(func(row pgx.Row) error { return row.Scan(&ended) })
 	})
 	return ended, err

@@ -124,7 +124,7 @@ func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner 
 
 // Redrives returns up to 1,000 redrives, newest first.
 func (s *Store) Redrives(ctx context.Context, pool *pgxpool.Pool, owner *string) (all []Redrive, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(redrivesSQL), []any{owner}, func(row pgx.CollectableRow) error {
 			r, err := readRedrive(row)
 			all = append(all, r)
@@ -219,7 +219,7 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 	for entries := searchBatch; time.Since(began) < within; {
 		var found scanResult
 		sql, args := s.chosen(c, time.Time{}, after, entries)
-		err := pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).QueryRow(func(row pgx.Row) (err error) {
 				found, err = c.readScan(row)
 				return err
@@ -463,7 +463,7 @@ update @redrives r
 
 // Restagger restarts the schedule of the redriven jobs that a channel's pause covers, from now. It scans all pending jobs that it covers.
 func (s *Store) Restagger(ctx context.Context, pool *pgxpool.Pool, channel string) error {
-	return pinnedAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(restaggerSQL), channel) })
+	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(restaggerSQL), channel) })
 }
 
 // Redrives are locked in ID order, so that workers cannot deadlock.
@@ -487,7 +487,7 @@ select job.id, r.catch_up_until - job.from_end / r.per_second * interval '1 seco
 // jobs whose redrive was deleted.
 func (s *Store) CatchUp(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) (map[uuid.UUID]time.Time, error) {
 	due := make(map[uuid.UUID]time.Time, len(jobs))
-	err := pinned(ctx, pool, func(b *pgx.Batch) {
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(catchUpSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var at time.Time

@@ -110,7 +110,7 @@ func (s *Store) BudgetSources(ctx context.Context, pool *pgxpool.Pool, channel s
 			return row.Scan(&to.Tenant, &to.Category, &to.Channel, &to.Priority, &to.Jobs)
 		}
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(topSpenderSQL), []any{channel}, into(&spender))
 		each(b, s.sql(topWaitingSQL), []any{held}, into(&waiting))
 	})

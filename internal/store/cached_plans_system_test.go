@@ -70,7 +70,7 @@ func TestSystemPlansCachedOnAnEmptyTableDoNotScanIt(t *testing.T) {
 	p.exec(t, fillTables()["notifications"], 1, rows)
 	round()
 
-	var unpinned int // Citus is pinned to custom plans
+	var unpinned int // Citus always gets custom plans
 	require.NoError(t, session.QueryRow(t.Context(), `select case when `+isCitusSQL+` then generic_plans else custom_plans end
 		from pg_prepared_statements where statement = $1`, p.store.sql(insertWithOptionsCommittedSQL)).Scan(&unpinned))
 	require.Zero(t, unpinned, "our own transactions pin the plan too")

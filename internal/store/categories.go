@@ -95,7 +95,7 @@ func (s *Store) LockPolicy(ctx context.Context, tx Querier, k PolicyKey) (p Poli
 
 // DefaultPolicy returns a category's default policy. Its Rules are empty if there is none.
 func (s *Store) DefaultPolicy(ctx context.Context, q Querier, category string) (Policy, error) {
-	found, err := collectPinned(ctx, q, s.sql(policiesSQL), policyKeyColumns.args([]PolicyKey{{Category: category}}, false), scanPolicy)
+	found, err := collectWithForcedPlan(ctx, q, s.sql(policiesSQL), policyKeyColumns.args([]PolicyKey{{Category: category}}, false), scanPolicy)
 	if len(found) == 0 {
 		return Policy{}, err
 	}
@@ -135,7 +135,7 @@ func (s *Store) ListPolicies(ctx context.Context, pool *pgxpool.Pool, tenant *st
 }
 
 func (s *Store) readPolicies(ctx context.Context, pool *pgxpool.Pool, st statement, args ...any) (found []Policy, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(st), args...).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, scanPolicy)
 			return err
@@ -203,7 +203,7 @@ select count(*) from woken`, "{fallback}", WaitsForFallback)
 
 // EndPolicyWaits makes up to limit jobs with the given values of waits_for due, and returns their number.
 func (s *Store) EndPolicyWaits(ctx context.Context, pool *pgxpool.Pool, waits []string, limit int) (n int, err error) {
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(endPolicyWaitsSQL), waits, limit).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
 	})
 	return n, err

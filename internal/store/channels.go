@@ -128,7 +128,7 @@ select n.channel, pause.paused_at, coalesce(nullif(pause.channel, n.channel), ''
 
 // ChannelStates returns all known channels. Their report rates are optional, because those read a day of each worker's counts.
 func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withReports bool) (known []ChannelRow, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(channelStatesSQL), []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {
 			var c ChannelRow
 			var lag int64
@@ -157,7 +157,7 @@ select c.channel from @channel_states c`
 // or had an open circuit. The tenant may have old jobs in a channel that only other tenants use now.
 func (s *Store) Channels(ctx context.Context, pool *pgxpool.Pool, tenant *string) (channels []string, err error) {
 	sql, args := s.channels(tenant)
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
 			channels, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			return err
@@ -240,7 +240,7 @@ func (s *Store) ReserveStarts(ctx context.Context, pool *pgxpool.Pool, want Star
 	if want.Provider != "" {
 		sql, args = s.sql(reserveProviderStartsSQL), append(args, want.Provider)
 	}
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			var in int64
 			err := row.Scan(&in)

@@ -134,7 +134,7 @@ type RowLocation = pgtype.TID
 //
 // The commit must be durable: if a server crash lost the claim, its jobs would be delivered again.
 //
-// COALESCE forces the join order like '= any(array[…])' (see pinSQL), without building an array for each job.
+// COALESCE forces the join order like '= any(array[…])' (see forcePlansSQL), without building an array for each job.
 // Rows are unordered, so the caller sorts them. A column costs a few tenths of a microsecond per job, whereas a NULL is
 // almost free, so usual values are returned as NULL and small ones share a column; see collectClaimed.
 var claimTemplate = `
@@ -324,7 +324,7 @@ func (s *Store) claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lane
 		return nil, err
 	}
 	var jobs []Claimed
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		first(b)
 		b.Queue(sql, claimArgs(by, lanes)...).Query(func(rows pgx.Rows) (err error) {
 			jobs, err = collectClaimed(rows, lanes)

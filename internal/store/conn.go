@@ -108,7 +108,7 @@ update @notifications n set erased_at = n.erased_at where n.id = $1::uuid`)
 
 // Probe changes nothing, but waits for what storing a job waits for: a connection, the tables' locks and a durable commit.
 func (s *Store) Probe(ctx context.Context, pool *pgxpool.Pool) error {
-	return pinned(ctx, pool, func(b *pgx.Batch) {
+	return poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(probeSQL), pgUUID(uuid.Nil))
 		b.Queue(`select ` + durabilityWriteSQL)
 	})

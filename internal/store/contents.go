@@ -284,7 +284,7 @@ func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Clai
 const unusedSQL = `not exists (
     select from @notifications n where n.on_ambiguous >= {packed} and (n.payload -> 'contents')::jsonb ? c.hash offset 0)`
 
-// bitmapsSQL overrides pinSQL, because a GIN index supports only bitmap scans.
+// bitmapsSQL overrides forcePlansSQL, because a GIN index supports only bitmap scans.
 const bitmapsSQL = `select set_config('enable_bitmapscan', $1, true)`
 
 var (

@@ -160,7 +160,7 @@ func (s *Store) CountDeliveries(ctx context.Context, pool *pgxpool.Pool, f Count
 	page := DeliveryPage{Counts: map[Source]DeliveryCounts{}, Last: before, More: true, lastMatch: before.ID}
 	for entries, began := searchBatch, time.Now(); page.More && len(page.Counts) < searchBatch; {
 		// The counts are materialized, so a statement that times out has added no row.
-		err := pinnedRead(ctx, pool, func(b *pgx.Batch) { each(b, s.sql(f.scan().older), f.args(page.Last, entries), page.add) })
+		err := poolRead(ctx, pool, func(b *pgx.Batch) { each(b, s.sql(f.scan().older), f.args(page.Last, entries), page.add) })
 		if TookTooLong(err) && entries > 1 && ctx.Err() == nil {
 			entries = max(1, entries/10)
 			continue
@@ -252,7 +252,7 @@ select exists (select from @report_counts c where c.channel >= ''), coalesce(sum
 
 // RecentReports reads only hourly counters. If tenant is nil, it sets only InUse, because [Store.ChannelStates] has the counts.
 func (s *Store) RecentReports(ctx context.Context, pool *pgxpool.Pool, tenant *string) (r RecentReports, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(recentReportsSQL), tenant, maxBounceRows).QueryRow(func(row pgx.Row) error {
 			return row.Scan(&r.InUse, &r.Bounced, &r.Complained)
 		})
@@ -330,7 +330,7 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 	if tenant != nil {
 		sql = bouncingScopesOfTenantSQL
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(sql), tenant, bounces, complaints, maxBounceRows, maxReputations).Query(func(rows pgx.Rows) (err error) {
 			all, err = pgx.CollectRows(rows, scanReputation)
 			return err
@@ -341,7 +341,7 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 	}
 	entries := min(reputationReads/len(all), maxReputationReads) / 2
 	older, newer := make([]DeliveryPage, len(all)), make([]DeliveryPage, len(all))
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		for i := range all {
 			from := DeliveryCursor{ID: all[i].lastJob} // both scans exclude their start, so move it off the job
 			binary.BigEndian.PutUint64(from.ID[8:], binary.BigEndian.Uint64(from.ID[8:])+1)

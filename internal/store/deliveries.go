@@ -171,7 +171,7 @@ type ClaimedDelivery struct {
 // URL or secret.
 func (s *Store) ClaimDeliveries(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
-	err := pinned(ctx, pool, func(b *pgx.Batch) {
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(claimDeliveriesSQL), lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)).
 			Query(func(rows pgx.Rows) (err error) {
 				events, err = pgx.CollectRows(rows, scanDelivery)
@@ -355,7 +355,7 @@ select w.tenant, w.name, d.deliveries, d.since
 
 // UnreadableEndpoints examines up to 10,000 deliveries and returns up to 20 endpoints. tenant may be nil.
 func (s *Store) UnreadableEndpoints(ctx context.Context, pool *pgxpool.Pool, tenant *string) (all []UnreadableEndpoint, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(unreadableEndpointsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
 			var e UnreadableEndpoint
 			err := row.Scan(&e.Tenant, &e.Name, &e.Deliveries, timeScanner{&e.Since})

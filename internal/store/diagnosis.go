@@ -117,7 +117,7 @@ func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 	if tenant != nil {
 		sql, at.ForTenant = s.sql(situationForTenantSQL), true
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
 			return row.Scan(at.Job.targets()...)
@@ -168,7 +168,7 @@ func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.U
 		}
 		return new(Situation) // another tenant's job
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
 			w, err := scanWorker(row)
 			workers = append(workers, w)
@@ -261,7 +261,7 @@ select q.channel, count(*), min(q.locked_at), min(q.id::text)::uuid, bool_or(q.l
 
 // Stalled finds jobs whose lease expired, or that were claimed, longer ago than the given durations.
 func (s *Store) Stalled(ctx context.Context, pool *pgxpool.Pool, tenant *string, expired, claimed time.Duration) (all []Stalled, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(stalledSQL), []any{tenant, micros(expired), micros(claimed)}, func(row pgx.CollectableRow) error {
 			var c Stalled
 			err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased)
@@ -344,7 +344,7 @@ select n.channel, count(*) filter (where o.status = {sent}),
 
 // Results samples the latest jobs, ignoring jobs that finished before the window.
 func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string, window time.Duration) (all []Results, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.resultsText(tenant), []any{tenant, resultsSample, micros(window)}, func(row pgx.CollectableRow) error {
 			var r Results
 			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &r.Unlinked,
@@ -377,7 +377,7 @@ select j.provider
 // TenantProviders returns the providers that were called for a tenant's latest jobs on a channel, with repeats. It examines
 // up to AheadCap jobs. The result is empty if the channel has no route.
 func (s *Store) TenantProviders(ctx context.Context, pool *pgxpool.Pool, tenant, channel string) (providers []string, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.tenantProvidersText(tenant), tenant, channel, AheadCap, providersSample).Query(func(rows pgx.Rows) (err error) {
 			providers, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			return err
@@ -394,7 +394,7 @@ var requestEventsOverdueSQL = register(`select ` + requestEventsOnSQL + ` and ` 
 
 // RequestEventsOverdue reports whether a finished request has waited a minute for its event.
 func (s *Store) RequestEventsOverdue(ctx context.Context, pool *pgxpool.Pool) (overdue bool, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(requestEventsOverdueSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&overdue) })
 	})
 	return overdue, err

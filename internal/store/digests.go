@@ -224,7 +224,7 @@ func (s *Store) MoveBuckets(ctx context.Context, pool *pgxpool.Pool, moves []Buc
 		to[i] = moves[i].Recipient
 		keys[i] = moves[i].RecipientKey
 	}
-	return pinned(ctx, pool, func(b *pgx.Batch) {
+	return poolWrite(ctx, pool, func(b *pgx.Batch) {
 		s.queueDigestLocks(b, buckets)
 		b.Queue(s.sql(moveItemsSQL), digestBucketColumns.args(buckets, to, keys)...)
 	})

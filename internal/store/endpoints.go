@@ -68,7 +68,7 @@ func (s *Store) RegisterEndpoints(ctx context.Context, pool *pgxpool.Pool, keys 
 func (s *Store) endpoints(ctx context.Context, pool *pgxpool.Pool, sql string, keys []EndpointKey) (found []Endpoint, err error) {
 	names := column(keys, func(k *EndpointKey) pgtype.Text { return text(k.Name) })
 	targets := column(keys, func(k *EndpointKey) pgtype.Text { return text(k.Target) })
-	err = pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(sql, names, targets).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, scanEndpoint)
 			return err
@@ -112,7 +112,7 @@ const failingTooLong = `(not $3::boolean and $4::bigint > 0 and $7::bigint > 0
 // ReportEndpoint stores a report and returns the new state. found is false if the endpoint does not exist.
 func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r EndpointReport) (e Endpoint, found bool, err error) {
 	var rows []Endpoint
-	err = pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.sql(reportEndpointSQL), r.Name, r.Target, r.Succeeded, r.Failures, micros(r.FailingFor), r.Gone, micros(r.DisableAfter)).
 			Query(func(got pgx.Rows) (err error) {
 				rows, err = pgx.CollectRows(got, scanEndpoint)
@@ -168,7 +168,7 @@ select n.name
 
 // Held returns the named endpoints whose events have been parked as disabled for some time.
 func (s *Store) Held(ctx context.Context, pool *pgxpool.Pool, names []string) (found []string, err error) {
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(heldSQL), names).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			return err

@@ -387,7 +387,7 @@ func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, c CopySearch
 	for left, began := c.MaxJobs, time.Now(); left > 0 && time.Since(began) < c.Within; left -= page {
 		var read int
 		var found []uuid.UUID
-		err := pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(s.sql(sql), before, c.Tenant, page, pattern, c.User).QueryRow(func(row pgx.Row) error {
 				return row.Scan(&read, &before, &found)
 			})

@@ -77,7 +77,7 @@ func TestPoolWithoutAConnectionHasSentNothing(t *testing.T) {
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	defer pool.Close()
-	err = pipeline(t.Context(), pool, beginSQL, pinnedPrelude, func(*pgx.Batch) {})
+	err = pipeline(t.Context(), pool, beginSQL, writePrelude, func(*pgx.Batch) {})
 	require.True(t, pgconn.SafeToRetry(err))
 	require.False(t, InPart(err))
 	var refused *pgconn.ConnectError

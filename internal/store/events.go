@@ -204,7 +204,7 @@ func (s *Store) ClaimNewestEvent(ctx context.Context, pool *pgxpool.Pool, by Cla
 
 func (s *Store) claimEvents(ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Cursor, limit, maxBytes int) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
-	err := pinned(ctx, pool, func(b *pgx.Batch) {
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease), s.DetailedEvents).
 			Query(func(rows pgx.Rows) (err error) {
 				events, err = pgx.CollectRows(rows, scanEvent)
@@ -409,7 +409,7 @@ select endpoint, untried from backlog where endpoint <> ''`)
 
 // EventBacklogs lists the endpoints that have deferred events.
 func (s *Store) EventBacklogs(ctx context.Context, pool *pgxpool.Pool) (backlogs []EventBacklog, err error) {
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(eventBacklogsSQL)).Query(func(rows pgx.Rows) (err error) {
 			backlogs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EventBacklog])
 			return err
@@ -459,5 +459,5 @@ func (s *Store) ResumeEvents(ctx context.Context, pool *pgxpool.Pool, endpoint s
 	if probe {
 		sql = resumeProbeEventSQL
 	}
-	return pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(sql), endpoint, limit) })
+	return poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(sql), endpoint, limit) })
 }

@@ -72,7 +72,7 @@ func (s *Store) MarkExpired(ctx context.Context, pool *pgxpool.Pool, jobs []uuid
 	if len(jobs) == 0 {
 		return nil
 	}
-	return pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(markExpiredSQL), uuids(jobs)) })
+	return poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(markExpiredSQL), uuids(jobs)) })
 }
 
 var findStaleSQL = register(`

@@ -46,7 +46,7 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
 func (s *Store) LatestFailures(ctx context.Context, pool *pgxpool.Pool, tenant *string, statuses []int16, limit int) (all []FailureRow, err error) {
 	for {
 		all = all[:0]
-		err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		err = poolRead(ctx, pool, func(b *pgx.Batch) {
 			for _, status := range statuses {
 				sql, args := s.latestFailures(tenant, status, limit)
 				each(b, sql, args, func(row pgx.CollectableRow) error {

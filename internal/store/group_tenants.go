@@ -15,16 +15,16 @@ import (
 // in groups holds only a pause.
 const AllTenants = "\n"
 
-// collectPinned returns the rows of a statement with a pinned plan. With a pool, the statement must be read-only.
-func collectPinned[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) (out []T, err error) {
+// collectWithForcedPlan returns the rows of a statement with a forced plan. With a pool, the statement must be read-only.
+func collectWithForcedPlan[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) (out []T, err error) {
 	take := func(rows pgx.Rows) (err error) {
 		out, err = pgx.CollectRows(rows, scan)
 		return err
 	}
 	if pool, ok := q.(*pgxpool.Pool); ok {
-		err = pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(take) })
+		err = poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(take) })
 	} else {
-		err = queryPinned(ctx, q, sql, args, take)
+		err = queryWithForcedPlan(ctx, q, sql, args, take)
 	}
 	return out, err
 }
@@ -43,7 +43,7 @@ select (select n.group_name from @notifications n where n.group_name = any(array
 
 // GroupState reads the state of a group.
 func (s *Store) GroupState(ctx context.Context, q Querier, g GroupKey) (state GroupState, err error) {
-	_, err = collectPinned(ctx, q, s.sql(groupStateSQL), []any{g.Tenant, g.Name}, func(row pgx.CollectableRow) (struct{}, error) {
+	_, err = collectWithForcedPlan(ctx, q, s.sql(groupStateSQL), []any{g.Tenant, g.Name}, func(row pgx.CollectableRow) (struct{}, error) {
 		return struct{}{}, row.Scan(&state.HasJobs, timeScanner{&state.PausedAt}, timeScanner{&state.PausedInAllTenantsAt})
 	})
 	return state, err
@@ -71,7 +71,7 @@ select f.tenant, (select g.paused_at from @groups g where g.tenant = f.tenant an
 
 // GroupTenants returns the first tenants that have jobs in a group, in name order.
 func (s *Store) GroupTenants(ctx context.Context, q Querier, name string, limit int) ([]GroupTenant, error) {
-	return collectPinned(ctx, q, s.sql(groupTenantsSQL), []any{name, limit}, func(row pgx.CollectableRow) (t GroupTenant, err error) {
+	return collectWithForcedPlan(ctx, q, s.sql(groupTenantsSQL), []any{name, limit}, func(row pgx.CollectableRow) (t GroupTenant, err error) {
 		err = row.Scan(&t.Name, &t.Paused)
 		return t, err
 	})
@@ -122,7 +122,7 @@ func (s *Store) GroupSpellings(ctx context.Context, q Querier, g GroupKey) ([]st
 	if g.Tenant == AllTenants {
 		st = groupSpellingsSQL
 	}
-	return collectPinned(ctx, q, s.sql(st), []any{g.Tenant, cases}, pgx.RowTo[string])
+	return collectWithForcedPlan(ctx, q, s.sql(st), []any{g.Tenant, cases}, pgx.RowTo[string])
 }
 
 const listGroupsTemplate = `
@@ -162,7 +162,7 @@ func (s *Store) ListGroups(ctx context.Context, pool *pgxpool.Pool, tenant, pref
 	if after.Name < prefix {
 		from = GroupKey{Name: prefix}
 	}
-	return collectPinned(ctx, pool, s.sql(st), []any{tenant, from.Name, from.Tenant, prefix, limit}, func(row pgx.CollectableRow) (g ListedGroup, err error) {
+	return collectWithForcedPlan(ctx, pool, s.sql(st), []any{tenant, from.Name, from.Tenant, prefix, limit}, func(row pgx.CollectableRow) (g ListedGroup, err error) {
 		err = row.Scan(&g.Tenant, &g.Name, (*[16]byte)(&g.LastJob), timeScanner{&g.PausedAt})
 		return g, err
 	})
@@ -201,7 +201,7 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	if action == PauseGroup {
 		_, err = tx.Exec(ctx, s.sql(pauseGroupSQL), AllTenants, name)
 	} else { // This lock comes before the list of tenants, because a worker holds it while it defers a job.
-		ended, err = collectPinned(ctx, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])
+		ended, err = collectWithForcedPlan(ctx, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])
 	}
 	if err != nil {
 		return done, err
@@ -222,7 +222,7 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 		steps = []statement{resumeTenantsSQL}
 	}
 	for _, step := range steps {
-		if _, err := collectPinned(ctx, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {
+		if _, err := collectWithForcedPlan(ctx, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {
 			return done, err
 		}
 	}

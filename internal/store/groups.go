@@ -160,7 +160,7 @@ select count(*) from idle`)
 
 // PruneGroups deletes up to limit rows of groups that are neither paused nor being swept.
 func (s *Store) PruneGroups(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
-	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(pruneGroupsSQL), limit).QueryRow(func(row pgx.Row) error { return row.Scan(&deleted) })
 	})
 	return deleted, err
@@ -325,7 +325,7 @@ select coalesce(q.status, o.status) as status, coalesce(`+nextCheckSQL+`, o.fini
               where o.id >= (select first from bounds) order by o.id limit (select most from bounds)) o on o.id = n.id`, false)
 
 const (
-	// mergedSQL replaces the nested loops of pinSQL with merge joins.
+	// mergedSQL replaces the nested loops of forcePlansSQL with merge joins.
 	mergedSQL = `select set_config('enable_nestloop', 'off', true), set_config('enable_mergejoin', 'on', true)`
 	// denseFrom is the smallest group for which denseGroupProgressSQL is tried.
 	denseFrom = 2000
@@ -345,7 +345,7 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 		return row.Scan(targets...)
 	}
 	lookUp := func(st statement, limit int64) error {
-		return pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(st), g.Tenant, g.Name, limit).QueryRow(scan) })
+		return poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(st), g.Tenant, g.Name, limit).QueryRow(scan) })
 	}
 	if g.Tenant == AllTenants { // no index has these jobs in ID order, which the scan of a dense group needs
 		err = lookUp(allTenantsProgressSQL, math.MaxInt64)
@@ -354,7 +354,7 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 	if err = lookUp(groupProgressSQL, denseFrom); err != nil || members < denseFrom {
 		return p, err
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(mergedSQL)
 		b.Queue(s.sql(denseGroupProgressSQL), g.Tenant, g.Name).QueryRow(scan)
 	})

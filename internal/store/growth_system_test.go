@@ -25,7 +25,7 @@ func (p *planTables) rowsRead(t *testing.T, tables []string, do func(q Querier) 
 		return n
 	}
 	before := count()
-	_, err = tx.Exec(t.Context(), pinSQL)
+	_, err = tx.Exec(t.Context(), forcePlansSQL)
 	require.NoError(t, err)
 	require.NoError(t, do(tx))
 	return count() - before

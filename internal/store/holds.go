@@ -147,7 +147,7 @@ delete from @holds h using old g
 // Syncs of a channel are serialized, so that they cannot deadlock. The commit is asynchronous: workers learn again
 // whatever a crash loses.
 func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c HoldChanges) (open []Hold, grants []ProbeGrant, err error) {
-	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		write := func(st statement, holds []Hold) {
 			if len(holds) > 0 {
 				b.Queue(s.sql(st), holdColumns.args(holds, channel, c.Provider)...)
@@ -184,7 +184,7 @@ func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel strin
 
 // PruneHolds deletes up to limit expired holds.
 func (s *Store) PruneHolds(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
-	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(pruneHoldsSQL), limit).Exec(func(tag pgconn.CommandTag) error {
 			deleted = int(tag.RowsAffected())
 			return nil
@@ -241,7 +241,7 @@ func (s *Store) HoldsOn(ctx context.Context, pool *pgxpool.Pool, channel string,
 }
 
 func readHolds(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (holds []HoldRow, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			var h HoldRow
 			err := row.Scan(&h.Channel, &h.Open, &h.Kind, &h.Tenant, &h.Destination, &h.Recipient, &h.Cause, &h.Wide,

@@ -193,7 +193,7 @@ func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, partitions []
 		column(partitions, func(f *Backlog) pgtype.Text { return text(f.Subqueue) }),
 		micros(longestHookWait), hookWaitSample,
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(hookWaitsSQL), args, func(row pgx.CollectableRow) error {
 			w, err := pgx.RowToStructByPos[HookWait](row)
 			if !slices.ContainsFunc(waits, func(o HookWait) bool { return o.Channel == w.Channel && o.WaitsFor == w.WaitsFor }) {

@@ -150,7 +150,7 @@ func search(
 		var last pgtype.UUID
 		var more []pgtype.UUID
 		sql, args := batch(after, entries)
-		err := pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n, &last, &more) })
 		})
 		switch {
@@ -187,7 +187,7 @@ func countRemaining(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, ba
 		var n int
 		var last pgtype.UUID
 		sql, args := batch(after, min(limit, remainingCap-total))
-		err := pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n, &last) })
 		})
 		switch {

@@ -15,7 +15,7 @@ import (
 )
 
 // insertOneTemplate is insertTemplate for one job in a caller's transaction. Starting a statement costs more than inserting a
-// row, so this one has as few parts as possible. Its counts are in functions, which pin their plans. The caller's session
+// row, so this one has as few parts as possible. Its counts are in functions, which force their plans. The caller's session
 // could otherwise keep a sequential scan that it chose while a table was small.
 const insertOneTemplate = `
 with i as {materialized} (

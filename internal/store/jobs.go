@@ -42,7 +42,7 @@ var jobColumns = `
        coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)`
 
 // IS NOT DISTINCT FROM cannot use an index, which stops the planner from scanning all of a tenant's jobs. The
-// plan is not pinned: if the planner believes that an index is empty, a lookup scans all of it, and it
+// plan is not forced: if the planner believes that an index is empty, a lookup scans all of it, and it
 // may scan a whole table until the next ANALYZE.
 var jobsSQL = register(`
 select` + jobColumns + `
@@ -202,7 +202,7 @@ select o.actor, o.reason from @operations o
 // have no per-job row, so only the latest of each kind is found, by its timestamp.
 func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (done []Operation, ok bool, err error) {
 	var job Job
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
 			return row.Scan(job.targets()...)
@@ -244,7 +244,7 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 // there was no such action.
 func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what string, at time.Time) (by By, ok bool, err error) {
 	var found []By
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(bulkOperationSQL), []any{at.UnixMicro() << 11, stored(at), what}, func(row pgx.CollectableRow) error {
 			var by By
 			err := row.Scan(&by.Actor, &by.Reason)
@@ -286,7 +286,7 @@ select e.id, e.status, e.redrive_count, e.created_at, coalesce(e.last_error, '')
 
 // JobEvents reads the events of a job, oldest first; ok is false if there is no such job.
 func (s *Store) JobEvents(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (events []PastEvent, ok bool, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(pgx.CollectableRow) error {
 			ok = true
 			return nil

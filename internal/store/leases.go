@@ -116,7 +116,7 @@ func (s *Store) fenced(ctx context.Context, pool *pgxpool.Pool, sql string, clai
 // renewing runs a statement that returns the claims it has renewed.
 func renewing(ctx context.Context, pool *pgxpool.Pool, sql string, args []any) (Renewed, error) {
 	var done Renewed
-	err := pinned(ctx, pool, func(b *pgx.Batch) {
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(func(rows pgx.Rows) error {
 			var id, token pgtype.UUID
 			var expiresAfter int64
@@ -155,7 +155,7 @@ func (s *Store) ReleaseOrphans(ctx context.Context, pool *pgxpool.Pool, tokens [
 }
 
 func (s *Store) releaseOrphans(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (back []uuid.UUID, err error) {
-	err = pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectIDs(&back)) })
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectIDs(&back)) })
 	return back, err
 }
 
@@ -237,7 +237,7 @@ type DeadLetter struct {
 // Recover ends up to limit expired claims of any worker.
 func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (Recovered, error) {
 	var r Recovered
-	err := pinned(ctx, pool, func(b *pgx.Batch) {
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(recoverSQL), limit, events).Query(func(rows pgx.Rows) error {
 			defer rows.Close()
 			for rows.Next() {
@@ -300,7 +300,7 @@ select array(select id from gone where status = {failed}), `+anyExpireAfterSQL, 
 // Expire ends up to limit waiting jobs that have expired, and returns those that have failed. byPolicy reports
 // whether any policy has an expiry, which saves a statement while none does.
 func (s *Store) Expire(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (ids []uuid.UUID, byPolicy bool, err error) {
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(expireSQL), limit, events).QueryRow(func(row pgx.Row) error { return row.Scan(&ids, &byPolicy) })
 	})
 	return ids, byPolicy, err

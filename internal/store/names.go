@@ -72,9 +72,9 @@ func (s *Store) TenantData(ctx context.Context, q Querier, tenants ...string) (m
 		return err
 	}
 	if pool, own := q.(*pgxpool.Pool); own {
-		return found, pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, tenants).Query(read) })
+		return found, poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, tenants).Query(read) })
 	}
-	return found, queryPinned(ctx, q, sql, []any{tenants}, read)
+	return found, queryWithForcedPlan(ctx, q, sql, []any{tenants}, read)
 }
 
 // Takes one index descent per tenant, however many jobs it has.
@@ -116,7 +116,7 @@ func (s *Store) ServedChannels(ctx context.Context, pool *pgxpool.Pool) ([]strin
 }
 
 func (s *Store) readNames(ctx context.Context, pool *pgxpool.Pool, st statement, args ...any) (names []string, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(st), args...).Query(func(rows pgx.Rows) (err error) {
 			names, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			return err

@@ -75,11 +75,11 @@ func (s *Store) CountWaitingItems(ctx context.Context, q Querier, f ItemFilter, 
 	case f.Tenant == AllTenants:
 		st = countEveryGroupItemSQL
 	}
-	return s.countPinned(ctx, q, st, f.args(f.Category, f.Key, f.User, limit))
+	return s.countWithForcedPlan(ctx, q, st, f.args(f.Category, f.Key, f.User, limit))
 }
 
-func (s *Store) countPinned(ctx context.Context, q Querier, st statement, args []any) (int, error) {
-	counts, err := collectPinned(ctx, q, s.sql(st), args, pgx.RowTo[int])
+func (s *Store) countWithForcedPlan(ctx context.Context, q Querier, st statement, args []any) (int, error) {
+	counts, err := collectWithForcedPlan(ctx, q, s.sql(st), args, pgx.RowTo[int])
 	if err != nil {
 		return 0, err
 	}
@@ -119,7 +119,7 @@ func (s *Store) dropItems(ctx context.Context, tx Querier, st statement, f ItemF
 		keys    []string
 		dueFrom time.Time
 	}
-	byTenant, err := collectPinned(ctx, tx, s.sql(st), f.args(keep, limit), func(row pgx.CollectableRow) (d dropped, err error) {
+	byTenant, err := collectWithForcedPlan(ctx, tx, s.sql(st), f.args(keep, limit), func(row pgx.CollectableRow) (d dropped, err error) {
 		err = row.Scan(&d.tenant, &d.items, &d.keys, timeScanner{&d.dueFrom})
 		return d, err
 	})
@@ -150,7 +150,7 @@ select true from @user_notices n where n.key = any(array[$2::text]) and n.tenant
 
 // IsNotice reports whether a user of the tenant has a notice with the key.
 func (s *Store) IsNotice(ctx context.Context, tx Querier, tenant, key string) (bool, error) {
-	found, err := collectPinned(ctx, tx, s.sql(isNoticeSQL), []any{tenant, key}, pgx.RowTo[bool])
+	found, err := collectWithForcedPlan(ctx, tx, s.sql(isNoticeSQL), []any{tenant, key}, pgx.RowTo[bool])
 	return len(found) > 0, err
 }
 

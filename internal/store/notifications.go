@@ -193,7 +193,7 @@ func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resul
 	var out []Inserted
 	sql, run := s.sql(insertSQL), query
 	if AnyHasOptions(jobs) { // it counts the jobs of groups
-		sql, run = s.sql(insertWithOptionsSQL), queryPinned
+		sql, run = s.sql(insertWithOptionsSQL), queryWithForcedPlan
 	}
 	err := run(ctx, q, sql, insertArgs(jobs, resultIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
 		out, err = collectInserted(rows, jobs, resultIndexes)
@@ -215,7 +215,7 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 		}
 		sql := s.sql(insertCommittedSQL)
 		if AnyHasOptions(jobs) {
-			b.Queue(pinSQL)
+			b.Queue(forcePlansSQL)
 			sql = s.sql(insertWithOptionsCommittedSQL)
 		} else if len(handoff.Channels) > 0 {
 			sql = s.sql(insertHandedOffSQL)
@@ -426,9 +426,9 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 	}
 	pool, own := q.(*pgxpool.Pool)
 	if !own {
-		return existing, queryPinned(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
+		return existing, queryWithForcedPlan(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
 	}
-	err := pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(readBackSQL), readBackArgs(jobs)...).Query(read) })
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(readBackSQL), readBackArgs(jobs)...).Query(read) })
 	return existing, err
 }
 

@@ -66,7 +66,7 @@ var cutoffSQL = register(`select least(statement_timestamp(), $1::timestamptz)`)
 
 // Cutoff returns the database's current time, or until if that is set and earlier.
 func (s *Store) Cutoff(ctx context.Context, pool *pgxpool.Pool, until time.Time) (cutoff time.Time, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(cutoffSQL), optionalTime(until)).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&cutoff}) })
 	})
 	return cutoff.UTC(), err
@@ -154,7 +154,7 @@ select q.id from @notification_queue q where q.cancel_reason is not null and q.s
 // CancelMarked cancels up to limit marked jobs that have returned to the queue, where no worker may claim them for a long time.
 func (s *Store) CancelMarked(ctx context.Context, pool *pgxpool.Pool, limit int) (int, error) {
 	var ids []uuid.UUID
-	err := pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(markedJobsSQL), limit).Query(collectIDs(&ids)) })
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(markedJobsSQL), limit).Query(collectIDs(&ids)) })
 	if err == nil && len(ids) > 0 {
 		err = recording(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(cancelJobsSQL), uuids(ids), nil) })
 	}
@@ -205,7 +205,7 @@ func (s *Store) AuditLog(ctx context.Context, pool *pgxpool.Pool, f AuditFilter,
 	if f.Tenant != nil {
 		sql = auditLogOfTenantSQL
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(sql), []any{f.Tenant, before, f.What, f.Actor, limit + 1, AuditScan}, func(row pgx.CollectableRow) error {
 			var e AuditEntry
 			var matches, endsScan bool

@@ -47,7 +47,7 @@ func (s *Store) Parked(ctx context.Context, pool *pgxpool.Pool, endpoint string,
 	if endpoint != "" {
 		sql, args = s.sql(parkedAtSQL), append(args, endpoint)
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
 			events, err = pgx.CollectRows(rows, scanParked)
 			return err

@@ -265,7 +265,7 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 	if tenant != nil {
 		args = []any{channels, *tenant, *tenant, AheadCap + 1, maxScannedPartitions}
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(backlogsSQL), args, func(row pgx.CollectableRow) error {
 			var f Backlog
 			var lag int64

@@ -38,7 +38,7 @@ func (p *planTables) checkContents(t *testing.T) {
 	tx, err := p.pool.Begin(t.Context())
 	require.NoError(t, err)
 	defer tx.Rollback(t.Context())
-	_, err = tx.Exec(t.Context(), pinSQL+"; set local enable_bitmapscan = on")
+	_, err = tx.Exec(t.Context(), forcePlansSQL+"; set local enable_bitmapscan = on")
 	require.NoError(t, err)
 	for sql, args := range map[statement][]any{lockUnusedSQL: {hashes, false}, deleteUnusedSQL: {ids}} {
 		plan, err := dbtest.Explain(t.Context(), tx.Conn(), p.store.sql(sql), args...)

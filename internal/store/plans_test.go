@@ -15,7 +15,7 @@ import (
 type planned struct {
 	sql  string
 	args []any
-	// free means that the plan is not pinned, because the statement also runs in callers' transactions. It is not checked
+	// free means that the plan is not forced, because the statement also runs in callers' transactions. It is not checked
 	// on tables that seem nearly empty, where the planner prefers a sequential scan however the query is written.
 	free bool
 	// hashed runs after hashedSQL, and merged after mergedSQL.
@@ -127,7 +127,7 @@ func (p *planTables) explain(t *testing.T, s planned, mode string) dbtest.Plan {
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback(t.Context()) }()
 	if !s.free {
-		_, err = tx.Exec(t.Context(), pinSQL)
+		_, err = tx.Exec(t.Context(), forcePlansSQL)
 		require.NoError(t, err)
 	}
 	if s.hashed {

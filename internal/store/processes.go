@@ -53,7 +53,7 @@ var removeProcessSQL = register(`delete from @processes where id = $1`)
 
 // WriteProcess inserts or renews the row of an API or a relay. It also deletes old rows of processes that were killed.
 func (s *Store) WriteProcess(ctx context.Context, pool *pgxpool.Pool, p *Process) error {
-	return pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.sql(writeProcessSQL), pgUUID(p.ID), p.Role, p.Name, settingsJSON(p.Settings))
 		b.Queue(s.sql(pruneProcessesSQL))
 	})
@@ -61,7 +61,7 @@ func (s *Store) WriteProcess(ctx context.Context, pool *pgxpool.Pool, p *Process
 
 // RemoveProcess deletes the row of a process that has stopped.
 func (s *Store) RemoveProcess(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) error {
-	return pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) { b.Queue(s.sql(removeProcessSQL), pgUUID(id)) })
+	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) { b.Queue(s.sql(removeProcessSQL), pgUUID(id)) })
 }
 
 var processesSQL = register(`

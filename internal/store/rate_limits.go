@@ -177,7 +177,7 @@ func (s *Store) admit(
 	var now time.Time
 	var reserved []Reservation
 	read := &pgx.Batch{}
-	open(read, conn, beginSQL, pinnedPrelude)
+	open(read, conn, beginSQL, writePrelude)
 	read.Queue(admissionTimeoutsSQL)
 	s.queueStripes(read, shareStripesSQL, locks)
 	read.Queue(s.sql(lockKeysSQL), locks)
@@ -211,7 +211,7 @@ func IsBusy(err error) bool { return Code(err) == "55P03" || TookTooLong(err) }
 // BusyKeys returns the locks that other sessions hold.
 func (s *Store) BusyKeys(ctx context.Context, pool *pgxpool.Pool, locks []int64) ([]int64, error) {
 	var busy []int64
-	err := pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	err := pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(busyKeysSQL, locks).Query(func(rows pgx.Rows) (err error) {
 			busy, err = pgx.CollectRows(rows, pgx.RowTo[int64])
 			return err
@@ -341,7 +341,7 @@ func (s *Store) AdmitFirst(
 	}
 	admitted = make([]uuid.UUID, 0, len(locks))
 	var waitedMicros int64
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(stripeTimeoutsSQL)
 		s.queueStripes(b, lockStripesSQL, locks)
 		b.Queue(waitedSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&waitedMicros, nil) })

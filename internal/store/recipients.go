@@ -84,7 +84,7 @@ func (s *Store) Forms(
 }
 
 func readForms(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (forms []Form, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
 			forms, err = pgx.CollectRows(rows, scanForm)
 			return err
@@ -122,7 +122,7 @@ func (s *Store) addressForms(tenant *string) string {
 // all tenants and ignores case. Each Recipient equals its Key.
 func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dropped []string) (forms []Form, err error) {
 	_, args := s.forms(nil, letters, dropped, true, 0)
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		for _, table := range []string{"@outbox_events", "@webhook_deliveries"} {
 			each(b, s.eventForms(table), args, func(row pgx.CollectableRow) error {
 				form, err := scanForm(row)
@@ -191,7 +191,7 @@ select f.tenant, $1::text from found f where f.tenant = coalesce($2::text, f.ten
 
 // FindUsers returns up to limit users that have an ID and a job. A nil tenant means all tenants.
 func (s *Store) FindUsers(ctx context.Context, pool *pgxpool.Pool, tenant *string, id string, limit int) (users []UserKey, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(findUsersSQL), id, tenant, limit).Query(func(rows pgx.Rows) (err error) {
 			users, err = pgx.CollectRows(rows, pgx.RowToStructByPos[UserKey])
 			return err

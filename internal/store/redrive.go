@@ -190,7 +190,7 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scan
 	for _, w := range scans {
 		var n int
 		sql, args := s.bulk(lengthSQL, bulk, w, uuid.Nil, most)
-		err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		err = poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
 		})
 		if TookTooLong(err) { // treat a timeout as a long scan

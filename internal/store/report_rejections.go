@@ -40,7 +40,7 @@ select r.tenant, r.provider, r.since from @report_rejections r
 
 // Rejections returns up to 20 rejections that were extended in the last day. tenant may be nil.
 func (s *Store) Rejections(ctx context.Context, pool *pgxpool.Pool, tenant *string) (all []Rejection, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(rejectionsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
 			var r Rejection
 			err := row.Scan(&r.Tenant, &r.Provider, timeScanner{&r.Since})

@@ -178,7 +178,7 @@ type Rechecks struct {
 
 // ClaimRechecks returns reports whose recheck became due at from or later, and schedules their next one.
 func (s *Store) ClaimRechecks(ctx context.Context, pool *pgxpool.Pool, from time.Time, limit int) (due Rechecks, err error) {
-	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(claimRechecksSQL), limit, lowAt(Cursor{At: from})).Query(func(rows pgx.Rows) (err error) {
 			due.Reports, err = pgx.CollectRows(rows, scanReport)
 			return err

@@ -90,7 +90,7 @@ var requestsSQL = register(`select ` + requestColumns + `, x.id from unnest($1::
 // Requests returns the request of each job that exists, by the job's ID. It does not check tenants.
 func (s *Store) Requests(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) (map[uuid.UUID]Request, error) {
 	found := make(map[uuid.UUID]Request, len(jobs))
-	return found, pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	return found, poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(requestsSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var r Request
@@ -131,7 +131,7 @@ select ` + requestEventsOnSQL + ` and not exists (select from @worker_options w 
 
 // StartRequestEvents stores the option, and restarts its grace period.
 func (s *Store) StartRequestEvents(ctx context.Context, pool *pgxpool.Pool) error {
-	return pinned(ctx, pool, func(b *pgx.Batch) {
+	return poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(clearOverdueRowsSQL))
 		b.Queue(s.sql(startRequestEventsSQL))
 	})
@@ -180,7 +180,7 @@ delete from @finished_jobs f using mine where f.job_id = any(array[mine.job_id])
 // ExpireRequestEvents counts the current minute against RequestEventsGrace, and reports whether it has removed the option.
 // Without the option, it deletes up to limit rows of finished_jobs. Call it only if SweepFleet found overdue jobs.
 func (s *Store) ExpireRequestEvents(ctx context.Context, pool *pgxpool.Pool, limit int) (stopped bool, deleted int, err error) {
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(addOverdueRowSQL))
 		b.Queue(s.sql(stopRequestEventsSQL), int64(RequestEventsGrace/time.Minute)).Exec(func(tag pgconn.CommandTag) error {
 			stopped = tag.RowsAffected() > 0

@@ -95,7 +95,7 @@ func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UU
 	err = onConn(ctx, pool, func(conn *pgx.Conn) error {
 		var ids []pgtype.UUID
 		take, remove := &pgx.Batch{}, &pgx.Batch{}
-		open(take, conn, beginSQL, pinnedAsyncPrelude)
+		open(take, conn, beginSQL, asyncWritePrelude)
 		s.queueTakeOld(take, after, keep, limit, &done, &ids)
 		if err := conn.SendBatch(ctx, take).Close(); err != nil {
 			return rollBack(ctx, conn, err)
@@ -384,7 +384,7 @@ func (s *Store) PruneOwnEvents(ctx context.Context, pool *pgxpool.Pool, from tim
 // pruneFrom runs a deletion that scans an index on a time. The cursor skips the entries of the rows that are already
 // deleted, which an old snapshot keeps.
 func pruneFrom(ctx context.Context, pool *pgxpool.Pool, sql string, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
-	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, lowAt(Cursor{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
 			return row.Scan(&deleted, timeScanner{&last})
 		})
@@ -437,7 +437,7 @@ func (s *Store) PruneCursors(ctx context.Context, pool *pgxpool.Pool, limit int)
 }
 
 func deleteUpTo(ctx context.Context, pool *pgxpool.Pool, sql string, limit int) (deleted int, err error) {
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, limit).Exec(func(tag pgconn.CommandTag) error {
 			deleted = int(tag.RowsAffected())
 			return nil
@@ -448,7 +448,7 @@ func deleteUpTo(ctx context.Context, pool *pgxpool.Pool, sql string, limit int) 
 
 func (s *Store) prune(ctx context.Context, pool *pgxpool.Pool, sql string, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
 	var p Pruned
-	err := pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, pgUUID(after), micros(keep), limit).QueryRow(func(row pgx.Row) error {
 			var last pgtype.UUID
 			err := row.Scan(&p.Read, &p.Deleted, &last)

@@ -226,7 +226,7 @@ func (s *Store) SetRecordEvents(ctx context.Context, pool *pgxpool.Pool, on bool
 	if on {
 		change = startEventsSQL
 	}
-	return pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(change))
 		if on {
 			var k Secret

@@ -25,7 +25,7 @@ const (
 )
 
 // rulesSQL is evaluated once per statement, and is NULL if no rule is in use. ORDER BY selects an index in plans that are
-// not pinned, where a sequential scan could read a large table that was emptied.
+// not forced, where a sequential scan could read a large table that was emptied.
 const rulesSQL = `(select nullif(0
     + coalesce((select 1 from @suppressions r order by r.address_hash limit 1), 0)
     + coalesce((select 2 + 64 * (` + budgetsSQL + ` is not null)::int from @tenant_limits r order by r.tenant limit 1), 0)
@@ -99,7 +99,7 @@ on conflict (channel) do update set urgent_at = excluded.urgent_at`)
 
 // MarkHighInUse records that a channel has HIGH jobs.
 func (s *Store) MarkHighInUse(ctx context.Context, pool *pgxpool.Pool, channel string) error {
-	return pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(lockTimeoutSQL, "500")
 		b.Queue(s.sql(markHighPrioritySQL), channel)
 	})
@@ -142,7 +142,7 @@ returning q.id`, "{any}", "'"+AnySuccess+"'")
 // ResumeJobs makes jobs due that wait after an unanswered call, if a later call in their scope has succeeded.
 func (s *Store) ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []Success) (int, error) {
 	var resumed []uuid.UUID
-	err := pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(resumeJobsSQL), channel,
 			column(successes, func(s *Success) pgtype.Text { return text(s.Scope) }),
 			column(successes, func(s *Success) pgtype.Int8 { return int8(micros(s.StartedAgo)) }),

@@ -42,7 +42,7 @@ func (b *testStore) entriesRead(do func(tx pgx.Tx)) (n int) {
 				select sum(pg_stat_get_xact_tuples_returned(oid)) from pg_class where relnamespace = $1::text::regnamespace`, b.Schema).Scan(&n))
 			return n
 		}
-		must(tx.Exec(b.t.Context(), pinSQL))
+		must(tx.Exec(b.t.Context(), forcePlansSQL))
 		before := count()
 		do(tx)
 		n = count() - before

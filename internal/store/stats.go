@@ -149,7 +149,7 @@ select {sent}::smallint, (select count(*) from latest l cross join lateral (
 
 // TenantStats is Stats for the jobs of a tenant.
 func (s *Store) TenantStats(ctx context.Context, pool *pgxpool.Pool, tenant string) (out Stats, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.tenantStatsText(tenant), tenant, CountCap+1, TenantCap+1).Query(func(rows pgx.Rows) error {
 			out, err = collectCounts(rows)
 			return err
@@ -224,7 +224,7 @@ func (s *Store) GroupCancellations(ctx context.Context, pool *pgxpool.Pool, g Gr
 }
 
 func (s *Store) countCancellations(ctx context.Context, pool *pgxpool.Pool, st statement, limit int64, args ...any) (c Cancellations, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(st), append([]any{UnneededReasons, limit}, args...)...).QueryRow(func(row pgx.Row) error {
 			return row.Scan(&c.Total, &c.Digested, &c.Unneeded)
 		})
@@ -288,10 +288,10 @@ select pending.n, parked.n, parked.disabled, pending.n >= $1 or parked.n >= $1, 
          where w.disabled_at is not null)
   from pending, parked, first, published`)
 
-// Outbox returns outbox statistics. Plans are pinned because planner statistics are stale after a drain. thresholds are
+// Outbox returns outbox statistics. Plans are forced because planner statistics are stale after a drain. thresholds are
 // failure counts of at least 1.
 func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int32) (o Outbox, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(outboxSQL), EventCap, thresholds).QueryRow(func(row pgx.Row) error {
 			var pending, due pgtype.Int8
 			err := row.Scan(&o.Pending, &o.Parked, &o.Disabled, &o.Capped, &o.Published, &o.Estimated, &pending, &due, &o.Failing, &o.DisabledEndpoints)
@@ -380,7 +380,7 @@ type OutcomesStep struct {
 // Outcomes returns the non-empty buckets. until defaults to now, and since to three hours earlier. An empty channel
 // means all channels.
 func (s *Store) Outcomes(ctx context.Context, pool *pgxpool.Pool, since, until time.Time, step time.Duration, channel string) (steps []OutcomesStep, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		args := []any{optionalTime(since), optionalTime(until), micros(step), optional(channel), outcomesCap}
 		each(b, s.sql(outcomesSQL), args, func(row pgx.CollectableRow) error {
 			var o OutcomesStep

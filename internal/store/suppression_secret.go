@@ -50,7 +50,7 @@ func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 	}
 	_, _ = rand.Read(k[:]) // never fails
 	if pool, ok := q.(*pgxpool.Pool); ok {
-		err = pinned(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(createSecretSQL), k[:]) })
+		err = poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(createSecretSQL), k[:]) })
 	} else {
 		_, err = q.Exec(ctx, s.sql(createSecretSQL), k[:])
 	}

@@ -418,7 +418,7 @@ func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f Supp
 	}
 	sql := s.expand(selectSuppressionsSQL+`(s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3`,
 		"@suppressions s", source)
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectSuppressions(&page)) })
+	err = poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectSuppressions(&page)) })
 	if err != nil {
 		return nil, err
 	}

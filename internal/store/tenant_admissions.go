@@ -359,12 +359,12 @@ func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
 
 // ReadTenantState fills in state without taking locks.
 func (s *Store) ReadTenantState(ctx context.Context, pool *pgxpool.Pool, state *TenantState) error {
-	if err := pinnedRead(ctx, pool, func(b *pgx.Batch) { s.queueTenantState(b, state) }); err != nil {
+	if err := poolRead(ctx, pool, func(b *pgx.Batch) { s.queueTenantState(b, state) }); err != nil {
 		return err
 	}
 	for _, use := range state.Quotas {
 		if use.needsFullRead(state.Now) {
-			return pinnedRead(ctx, pool, func(b *pgx.Batch) { s.queueQuotas(b, state, true) })
+			return poolRead(ctx, pool, func(b *pgx.Batch) { s.queueQuotas(b, state, true) })
 		}
 	}
 	return nil
@@ -431,7 +431,7 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 	locks = slices.Compact(locks)
 	return onConn(ctx, pool, func(conn *pgx.Conn) error {
 		read := &pgx.Batch{}
-		open(read, conn, beginSQL, pinnedPrelude)
+		open(read, conn, beginSQL, writePrelude)
 		read.Queue(admissionTimeoutsSQL)
 		read.Queue(s.sql(lockKeysSQL), locks)
 		s.queueTenantState(read, state)

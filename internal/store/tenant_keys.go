@@ -69,7 +69,7 @@ func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (f
 	if !owns {
 		return true, ErrKeysNotGranted
 	}
-	return true, pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	return true, pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue("revoke execute on function " + s.function + " from public")
 		b.Queue("grant execute on function " + s.function + " to " + schema.Quote(role))
 	})

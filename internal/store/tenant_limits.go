@@ -340,7 +340,7 @@ type OversizedJobs struct {
 
 // OversizedJobs searches the next 10,000 jobs of each channel and priority. A nil tenant means all tenants.
 func (s *Store) OversizedJobs(ctx context.Context, pool *pgxpool.Pool, channels []string, tenant *string) (found []OversizedJobs, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(oversizedJobsSQL), channels, tenant).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[OversizedJobs])
 			return err

@@ -26,7 +26,7 @@ select u.tenant from generate_series($3::int, $4::int) d
 
 // ActiveTenants returns, in order, up to limit tenants that have a stored job or usage in today's month. from is inclusive.
 func (s *Store) ActiveTenants(ctx context.Context, pool *pgxpool.Pool, from string, limit int, today Day) (names []string, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(activeTenantsSQL), from, limit, int32(today.FirstOfMonth()), int32(today)).Query(func(rows pgx.Rows) (err error) {
 			names, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			return err
@@ -57,7 +57,7 @@ func (s *Store) TenantBacklogs(ctx context.Context, pool *pgxpool.Pool, tenants 
 			break
 		}
 		share, capped := budget/len(tenants), []string(nil)
-		err := pinnedRead(ctx, pool, func(b *pgx.Batch) {
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			each(b, s.sql(tenantBacklogsSQL), []any{tenants, share + 1}, func(row pgx.CollectableRow) error {
 				var tenant string
 				var jobs int
@@ -96,7 +96,7 @@ select t.tenant, u.channel, coalesce(sum(u.sent) filter (where u.day = date 'epo
 
 // MonthUsage returns the usage of tenants in today's month.
 func (s *Store) MonthUsage(ctx context.Context, pool *pgxpool.Pool, tenants []string, today Day) (found []MonthUsage, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(monthUsageSQL), tenants, int32(today.FirstOfMonth()), int32(today)).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[MonthUsage])
 			return err

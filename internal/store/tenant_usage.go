@@ -69,7 +69,7 @@ func (s *Store) DailyUsage(ctx context.Context, pool *pgxpool.Pool, f UsageFilte
 	if f.Tenant != nil {
 		sql = dailyUsageOfTenantSQL
 	}
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(sql), f.args(limit)...).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[DailyUsage])
 			return err
@@ -122,7 +122,7 @@ type UsageCompaction struct {
 func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, c *UsageCompaction, limit int) (moved int, err error) {
 	var now time.Time
 	var last string
-	err = pinnedAsync(ctx, pool, func(b *pgx.Batch) {
+	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(compactUsageSQL), limit, c.tenant, pgUUID(c.id), pgUUID(firstUsageID(c.since))).
 			QueryRow(func(row pgx.Row) error { return row.Scan(&moved, &now, &last) })
 	})

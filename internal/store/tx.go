@@ -42,8 +42,8 @@ const committingSQL = `set_config('statement_timeout', '0', true), set_config('c
 // anything.
 const durabilityWriteSQL = `pg_logical_emit_message(true, 'notifyq', '')`
 
-// pinSQL fixes the query plans. The planner assumes ten rows for an array parameter, and an empty queue if it was last
-// analyzed after a drain. Unpinned, a batch of 2,000 hashed the whole table, and a burst after a vacuum scanned the
+// forcePlansSQL fixes the query plans. The planner assumes ten rows for an array parameter, and an empty queue if it was last
+// analyzed after a drain. Without it, a batch of 2,000 hashed the whole table, and a burst after a vacuum scanned the
 // queue once per row (39 s for a claim of 1,000).
 //
 // Joins are therefore nested loops over indexes, in index order where ordering is needed. Rows are looked up with '=
@@ -53,22 +53,22 @@ const durabilityWriteSQL = `pg_logical_emit_message(true, 'notifyq', '')`
 //
 // Plans do not depend on parameters, so they are generic and cached. Replanning the claim and record statements took a
 // tenth of the server's time at 100 jobs per second. The settings are transaction-local, so they are safe with
-// PgBouncer. A caller's transaction gets them only for one statement or Unit; see queryPinned.
-const pinSQL = `select ` + planSettingsSQL
+// PgBouncer. A caller's transaction gets them only for one statement or Unit; see queryWithForcedPlan.
+const forcePlansSQL = `select ` + planSettingsSQL
 
 const planSettingsSQL = `set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', ` + planModeSQL + `, true)`
 
-// keepAndPinSQL ends a select list. It pins plans and formats in a caller's transaction, until restorePinnedSQL. The caller's
+// saveAndForceSettingsSQL ends a select list. It forces plans and formats in a caller's transaction, until restoreSettingsSQL. The caller's
 // values are kept on a stack, so the pair can be nested.
 const (
-	keepAndPinSQL = `num_nonnulls(` + planSettingsSQL + `, ` + formatSettingsSQL + `)
+	saveAndForceSettingsSQL = `num_nonnulls(` + planSettingsSQL + `, ` + formatSettingsSQL + `)
   from set_config('notifyq.kept', concat_ws('|', current_setting('enable_seqscan'), current_setting('enable_bitmapscan'),
        current_setting('enable_hashjoin'), current_setting('enable_mergejoin'), current_setting('jit'), current_setting('enable_sort'),
        current_setting('enable_incremental_sort'), current_setting('plan_cache_mode'), current_setting('datestyle'),
        current_setting('bytea_output'), current_setting('array_nulls'), current_setting('notifyq.kept', true)), true)`
-	restorePinnedSQL = `
+	restoreSettingsSQL = `
 select num_nonnulls(set_config('enable_seqscan', k[1], true), set_config('enable_bitmapscan', k[2], true),
        set_config('enable_hashjoin', k[3], true), set_config('enable_mergejoin', k[4], true), set_config('jit', k[5], true),
        set_config('enable_sort', k[6], true), set_config('enable_incremental_sort', k[7], true), set_config('plan_cache_mode', k[8], true),
@@ -89,28 +89,28 @@ type prelude struct{ before17, since17 string }
 // Workers and relays set their own deadlines. A role's timeouts are meant for interactive use and could cancel a large
 // claim on every attempt.
 const (
-	unpinnedSQL    = `select ` + committingSQL
-	pinnedWriteSQL = pinSQL + `, ` + committingSQL
+	freePlansSQL     = `select ` + committingSQL
+	writeSettingsSQL = forcePlansSQL + `, ` + committingSQL
 	// Commits that need no durability are asynchronous, regardless of the role's setting.
-	asyncSQL       = `select ` + noTimeoutSQL + `, set_config('synchronous_commit', 'off', true)`
-	pinnedAsyncSQL = pinSQL + `, ` + noTimeoutSQL + `, set_config('synchronous_commit', 'off', true)`
-	// recordingSQL adds a lock timeout to pinnedWriteSQL. notifyq locks claimed rows only briefly, and another session's
+	asyncSQL              = `select ` + noTimeoutSQL + `, set_config('synchronous_commit', 'off', true)`
+	asyncWriteSettingsSQL = forcePlansSQL + `, ` + noTimeoutSQL + `, set_config('synchronous_commit', 'off', true)`
+	// recordingSQL adds a lock timeout to writeSettingsSQL. notifyq locks claimed rows only briefly, and another session's
 	// lock must not block the rest of a batch. On 55P03, the caller bisects the batch.
-	recordingSQL = pinnedWriteSQL + `, set_config('lock_timeout', '200', true)`
+	recordingSQL = writeSettingsSQL + `, set_config('lock_timeout', '200', true)`
 )
 
 var (
-	unpinnedPrelude  = prelude{unpinnedSQL, unpinnedSQL + noTransactionTimeoutSQL}
-	pinnedPrelude    = prelude{pinnedWriteSQL, pinnedWriteSQL + noTransactionTimeoutSQL}
+	freePlansPrelude = prelude{freePlansSQL, freePlansSQL + noTransactionTimeoutSQL}
+	writePrelude     = prelude{writeSettingsSQL, writeSettingsSQL + noTransactionTimeoutSQL}
 	recordingPrelude = prelude{recordingSQL, recordingSQL + noTransactionTimeoutSQL}
-	readPrelude      = prelude{pinSQL, pinSQL}
+	readPrelude      = prelude{forcePlansSQL, forcePlansSQL}
 	// asyncPrelude is for writes that may be lost in a crash and need not wait for a standby.
 	asyncPrelude = prelude{asyncSQL, asyncSQL + noTransactionTimeoutSQL}
-	// pinnedAsyncPrelude is for retention. Rows restored by a crash are deleted again. A durable commit flushes all earlier
+	// asyncWritePrelude is for retention. Rows restored by a crash are deleted again. A durable commit flushes all earlier
 	// commits, so a crash cannot restore an idempotency key that a new job has reused.
-	pinnedAsyncPrelude = prelude{pinnedAsyncSQL, pinnedAsyncSQL + noTransactionTimeoutSQL}
+	asyncWritePrelude = prelude{asyncWriteSettingsSQL, asyncWriteSettingsSQL + noTransactionTimeoutSQL}
 	// workerReadPrelude is for workers' reads.
-	workerReadPrelude = prelude{pinSQL + `, ` + noTimeoutSQL, pinSQL + `, ` + noTimeoutSQL + noTransactionTimeoutSQL}
+	workerReadPrelude = prelude{forcePlansSQL + `, ` + noTimeoutSQL, forcePlansSQL + `, ` + noTimeoutSQL + noTransactionTimeoutSQL}
 )
 
 // lockTimeoutSQL sets the transaction's lock timeout, in milliseconds (55P03).
@@ -128,28 +128,28 @@ const (
 const hashedSQL = `select set_config('enable_nestloop', 'off', true), set_config('enable_hashjoin', 'on', true),
        set_config('enable_indexscan', 'off', true)`
 
-// pinned runs fill's statements in one pipelined READ COMMITTED transaction with pinned plans. Callback results are
+// poolWrite runs fill's statements in one pipelined READ COMMITTED transaction with forced plans. Callback results are
 // valid only if it returns nil. The transaction may have committed despite an error; see InPart.
-func pinned(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
-	return pipeline(ctx, pool, beginSQL, pinnedPrelude, fill)
+func poolWrite(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
+	return pipeline(ctx, pool, beginSQL, writePrelude, fill)
 }
 
-// recording is like pinned, for statements that end claims.
+// recording is like poolWrite, for statements that end claims.
 func recording(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
 	return pipeline(ctx, pool, beginSQL, recordingPrelude, fill)
 }
 
-// pinnedAsync is like pinned, for deletions that a server crash may undo.
-func pinnedAsync(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
-	return pipeline(ctx, pool, beginSQL, pinnedAsyncPrelude, fill)
+// poolWriteAsync is like poolWrite, for deletions that a server crash may undo.
+func poolWriteAsync(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
+	return pipeline(ctx, pool, beginSQL, asyncWritePrelude, fill)
 }
 
-// pinnedRead is like pinned, for read-only statements. It also works on a standby.
-func pinnedRead(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
+// poolRead is like poolWrite, for read-only statements. It also works on a standby.
+func poolRead(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
 	return pipeline(ctx, pool, beginReadSQL, readPrelude, fill)
 }
 
-// workerRead is pinnedRead for workers and relays.
+// workerRead is poolRead for workers and relays.
 func workerRead(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
 	return pipeline(ctx, pool, beginReadSQL, workerReadPrelude, fill)
 }
@@ -172,7 +172,7 @@ func runPipeline(ctx context.Context, conn *pgx.Conn, begin string, first prelud
 	return committed(ctx, conn)
 }
 
-// InTx runs do in a new READ COMMITTED transaction with pinned plans. When it returns, earlier writes that do observed
+// InTx runs do in a new READ COMMITTED transaction with forced plans. When it returns, earlier writes that do observed
 // are as durable as a confirmed commit.
 func InTx(ctx context.Context, pool *pgxpool.Pool, do func(q Querier) error) error {
 	return onConn(ctx, pool, func(conn *pgx.Conn) error {
@@ -192,7 +192,7 @@ func runTx(ctx context.Context, conn *pgx.Conn, do func(q Querier) error) error 
 		return err
 	}
 	first := &pgx.Batch{}
-	first.Queue(pinSQL)
+	first.Queue(forcePlansSQL)
 	if traitsOf(conn).textual {
 		first.Queue(formatsSQL)
 	}
@@ -314,43 +314,43 @@ func queryKeepingFormats(ctx context.Context, q pgx.Tx, sql string, args []any, 
 	return q.SendBatch(ctx, b).Close()
 }
 
-// queryPinned runs one statement with pinned plans in a caller's transaction, and then restores the caller's settings. The
+// queryWithForcedPlan runs one statement with forced plans in a caller's transaction, and then restores the caller's settings. The
 // session would otherwise keep a sequential scan that it chose while a table was small, until the next ANALYZE.
-func queryPinned(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+func queryWithForcedPlan(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if u, ok := q.(*Unit); ok {
 		return u.query(ctx, sql, args, collect)
 	}
 	tx, ok := q.(pgx.Tx)
 	if !ok || tx.Conn() == nil {
-		return queryPinnedInSteps(ctx, q, sql, args, collect)
+		return queryWithForcedPlanInSteps(ctx, q, sql, args, collect)
 	}
 	if err := checkEncoding(tx.Conn()); err != nil {
 		return err
 	}
 	b := &pgx.Batch{}
-	b.Queue(`select ` + keepAndPinSQL)
+	b.Queue(`select ` + saveAndForceSettingsSQL)
 	b.Queue(sql, args...).Query(collect)
-	b.Queue(restorePinnedSQL)
+	b.Queue(restoreSettingsSQL)
 	return tx.SendBatch(ctx, b).Close()
 }
 
-// Query runs another package's statement with pinned plans. On a pool, the statement must be read-only.
+// Query runs another package's statement with forced plans. On a pool, the statement must be read-only.
 func Query(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if pool, ok := q.(*pgxpool.Pool); ok {
-		return pinnedRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collect) })
+		return poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collect) })
 	}
-	return queryPinned(ctx, q, sql, args, collect)
+	return queryWithForcedPlan(ctx, q, sql, args, collect)
 }
 
-// queryPinnedInSteps is queryPinned for transactions that cannot pipeline.
-func queryPinnedInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
+// queryWithForcedPlanInSteps is queryWithForcedPlan for transactions that cannot pipeline.
+func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	// If ctx ended during this statement, it would be unknown whether there is anything to restore.
-	pinning, stop := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
+	forcing, stop := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer stop()
-	if _, err := q.Exec(pinning, `select `+keepAndPinSQL); err != nil {
+	if _, err := q.Exec(forcing, `select `+saveAndForceSettingsSQL); err != nil {
 		return err
 	}
 	err := query(ctx, q, sql, args, collect)
@@ -359,7 +359,7 @@ func queryPinnedInSteps(ctx context.Context, q Querier, sql string, args []any, 
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
 	defer cancel()
-	_, failed := q.Exec(ctx, restorePinnedSQL)
+	_, failed := q.Exec(ctx, restoreSettingsSQL)
 	return cmp.Or(err, failed)
 }
 

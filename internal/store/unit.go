@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// A Unit is a unit of work: a transaction of our own, or a savepoint in a caller's. Its plans and formats are pinned once for
+// A Unit is a unit of work: a transaction of our own, or a savepoint in a caller's. Its plans and formats are forced once for
 // all of its statements. The statements that begin it, and those given to Defer, share the round trip of the next query.
 type Unit struct {
 	pgx.Tx // nil; lets a Unit be passed to the client's Tx methods, which use only Querier and Conn
@@ -45,7 +45,7 @@ const (
 	unitSettingsSQL = `
 select current_setting('server_encoding'), current_setting('client_encoding'),
        current_setting('transaction_isolation') in ('repeatable read', 'serializable'), `
-	beginUnitSQL = unitSettingsSQL + keepAndPinSQL
+	beginUnitSQL = unitSettingsSQL + saveAndForceSettingsSQL
 
 	noTransactionCode = "25P01"
 	endUnitTimeout    = 10 * time.Second
@@ -106,7 +106,7 @@ func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer cancel()
-	u.Defer(restorePinnedSQL, nil, nil)
+	u.Defer(restoreSettingsSQL, nil, nil)
 	err := u.query(ctx, `release savepoint `+u.savepoint, nil, nil)
 	u.open = err != nil
 	return err
@@ -141,7 +141,7 @@ func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Uni
 		u.Defer(beginUnitSQL, nil, check)
 	case u.send == nil: // saves a round trip
 		targets = append(targets, nil)
-		u.Defer(unitSettingsSQL+lock.SQL+`, `+keepAndPinSQL, lock.Args, check)
+		u.Defer(unitSettingsSQL+lock.SQL+`, `+saveAndForceSettingsSQL, lock.Args, check)
 	default: // the lock may use the schema, which an opening statement must not
 		u.Defer(beginUnitSQL, nil, check)
 		u.Defer(`select `+lock.SQL, lock.Args, nil)

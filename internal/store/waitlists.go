@@ -65,7 +65,7 @@ var waitlistOpeningSQL = register(`select nullif(` + nextCheckSQL + `, q.next_at
 
 // WaitlistOpening returns when the next slot opens for a job's waitlist, or zero if the job is not on one.
 func (s *Store) WaitlistOpening(ctx context.Context, pool *pgxpool.Pool, job uuid.UUID) (at time.Time, err error) {
-	err = pinnedRead(ctx, pool, func(b *pgx.Batch) {
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(waitlistOpeningSQL), []any{pgUUID(job)}, func(row pgx.CollectableRow) error { return row.Scan(timeScanner{&at}) })
 	})
 	return at, err
@@ -103,7 +103,7 @@ type WaitlistJobs struct {
 // AddToWaitlists creates the waitlists, which must be sorted by key, adds the jobs that still wait, and makes
 // the waitlists' checks due.
 func (s *Store) AddToWaitlists(ctx context.Context, pool *pgxpool.Pool, all []WaitlistJobs) error {
-	return pinned(ctx, pool, func(b *pgx.Batch) {
+	return poolWrite(ctx, pool, func(b *pgx.Batch) {
 		for _, w := range all {
 			details := fmt.Sprintf(waitlistFormat, w.Channel, w.Priority, w.Batch, w.Last)
 			b.Queue(s.sql(openWaitlistSQL), pgUUID(w.Key), pgUUID(w.First), details, w.End.Truncate(time.Second).Add(waitlistEndFraction))
@@ -254,7 +254,7 @@ type Refill struct {
 // RefillFromWaitlists releases the oldest jobs of each waitlist and returns their number. It deletes an empty waitlist, and
 // skips one that has changed since it was read.
 func (s *Store) RefillFromWaitlists(ctx context.Context, pool *pgxpool.Pool, refills []Refill) (released int, err error) {
-	err = pinned(ctx, pool, func(b *pgx.Batch) {
+	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		for _, r := range refills {
 			b.Queue(s.sql(refillSQL), pgUUID(r.Key), r.CheckAt, r.Channel, r.Priority, r.End, r.Jobs, r.Due, r.NextCheck).QueryRow(func(row pgx.Row) error {
 				var n int

@@ -64,7 +64,7 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	}
 	job := func(l *OpenCircuit) pgtype.UUID { return pgtype.UUID{Bytes: l.Job, Valid: l.Job != uuid.Nil} }
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
-	return pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.sql(writeWorkerSQL), pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
 			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), knownRules|int16(w.Hooks)<<hooksShift,
 			settingsJSON(w.Settings))
@@ -73,7 +73,7 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 
 // RemoveWorker deletes the row of a worker that has stopped.
 func (s *Store) RemoveWorker(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) error {
-	return pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) { b.Queue(s.sql(removeWorkerSQL), pgUUID(id)) })
+	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) { b.Queue(s.sql(removeWorkerSQL), pgUUID(id)) })
 }
 
 // Server-side keepalives end the session, and so release the lock, if the worker's host fails.
@@ -150,7 +150,7 @@ select ` + requestsOverdueSQL)
 // SweepFleet marks workers as offline, and deletes them after offlineRetention. previous is the age of the caller's last sweep,
 // or 0. overdue reports whether finished jobs have waited a minute for their request events; see ExpireRequestEvents.
 func (s *Store) SweepFleet(ctx context.Context, pool *pgxpool.Pool, previous time.Duration) (overdue bool, err error) {
-	err = pipeline(ctx, pool, beginSQL, unpinnedPrelude, func(b *pgx.Batch) {
+	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.sql(sweepWorkersSQL), micros(previous)).QueryRow(func(row pgx.Row) error { return row.Scan(&overdue) })
 	})
 	return overdue, err
