@@ -40,7 +40,7 @@ func (j *Job) quota(canStart bool, now time.Time) *ratelimit.Quota {
 }
 
 // admit checks jobs that are ready to start against the rate limit and returns the admitted ones. It also screens
-// waiting jobs, so that jobs over the limit are deferred immediately instead of taking up room.
+// waiting jobs, so that jobs over the limit are deferred immediately instead of taking up capacity.
 func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err error) {
 	canStart := len(jobs) // jobs[:canStart] are ready to start
 	screen := ratelimit.MaxRequests - canStart

@@ -38,9 +38,9 @@ type channelState struct {
 	slow       int    // slots taken by slow calls
 	overdraft  overdraft
 	waiting    int
-	claimed    int    // jobs that the worker holds, and reserved room
+	claimed    int    // jobs that the worker holds, and reserved capacity
 	checking   []*Job // claimed, but still in the pre-send checks, highest priority first; see checkInBackground
-	handedOff  int    // room reserved for handoffs
+	handedOff  int    // capacity reserved for handoffs
 	abandoned  int    // calls that ignored their context and have not returned
 
 	backlog    int // priority at which the last claim left startable jobs behind; 0: none

@@ -37,10 +37,10 @@ type claimedJobs struct {
 	rateLimited chan struct{} // capacity 1; signals that a job is waiting for a send rate
 	idle        chan struct{} // closed when draining and no job is active
 
-	hookCalls    []*hookCall   // not started yet
-	reservedRoom int           // room reserved for handoffs and the current claim
-	handoffs     int           // in progress
-	handoffsDone chan struct{} // closed when draining and no handoff is in progress
+	hookCalls        []*hookCall   // not started yet
+	reservedCapacity int           // capacity reserved for handoffs and the current claim
+	handoffs         int           // in progress
+	handoffsDone     chan struct{} // closed when draining and no handoff is in progress
 }
 
 func newClaimedJobs(cfg Config) *claimedJobs {
@@ -120,9 +120,9 @@ func (cj *claimedJobs) add(ch *channelState, jobs []*Job, now time.Time) (surplu
 	return cj.enqueue(ch, jobs, now)
 }
 
-func (cj *claimedJobs) reserveRoom(ch *channelState, jobs int) {
+func (cj *claimedJobs) reserveCapacity(ch *channelState, jobs int) {
 	ch.claimed += jobs
-	cj.reservedRoom += jobs
+	cj.reservedCapacity += jobs
 }
 
 // begin marks jobs as running after the starter has prepared them.

@@ -33,7 +33,7 @@ func (w *LocalWorkers) Add(e *Engine) (remove func()) {
 	}
 }
 
-// Reserve reserves room on a worker that can start the due jobs immediately, or returns nil if there is none. The
+// Reserve reserves capacity on a worker that can start the due jobs immediately, or returns nil if there is none. The
 // worker takes either all or none of a channel's due jobs.
 func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 	w.mu.Lock()
@@ -60,7 +60,7 @@ func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 type Handoff struct {
 	To       store.Handoff
 	e        *Engine
-	reserved map[string]int // room for jobs, by channel
+	reserved map[string]int // capacity for jobs, by channel
 	sent     time.Time
 }
 
@@ -114,7 +114,7 @@ func claimedRow(n *store.NewJob, in store.Inserted) store.Claimed {
 	return c
 }
 
-// reserveHandoff reserves room for the wanted jobs on each channel that can start them immediately.
+// reserveHandoff reserves capacity for the wanted jobs on each channel that can start them immediately.
 func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[string]int {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
@@ -132,11 +132,11 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 			continue
 		}
 		// Leave half for claims, because an insert can block, for example on a connection.
-		if n > cj.roomFor(ch) || ch.handedOff+n > (ch.share.maxClaimed+1)/2 {
+		if n > cj.capacityFor(ch) || ch.handedOff+n > (ch.share.maxClaimed+1)/2 {
 			continue
 		}
 		ch.handedOff += n
-		cj.reserveRoom(ch, n)
+		cj.reserveCapacity(ch, n)
 		reserved[channel] = n
 	}
 	if len(reserved) > 0 {
@@ -155,18 +155,18 @@ func (cj *claimedJobs) canStartPromptly(ch *channelState, n int, now time.Time) 
 	return ahead+ch.handedOff+n <= ch.deliveries.perWindow(now)
 }
 
-// endHandoff adds the handed-off jobs and frees the reserved room. It returns the jobs to release.
+// endHandoff adds the handed-off jobs and frees the reserved capacity. It returns the jobs to release.
 func (cj *claimedJobs) endHandoff(jobs []*Job, reserved map[string]int, now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for channel, n := range reserved {
 		ch := cj.byChannel[channel]
 		ch.handedOff -= n
-		cj.reserveRoom(ch, -n)
+		cj.reserveCapacity(ch, -n)
 		surplus = append(surplus, cj.add(ch, ofChannel(jobs, channel), now)...)
 	}
 	if len(jobs) == 0 || !cj.ticking {
-		cj.wakeClaimer() // a claim may have found no room, and new jobs need ticks
+		cj.wakeClaimer() // a claim may have found no capacity, and new jobs need ticks
 	}
 	if cj.handoffs--; cj.draining && cj.handoffs == 0 {
 		close(cj.handoffsDone)

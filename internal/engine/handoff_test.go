@@ -98,7 +98,7 @@ func TestReservedSlotsCountAgainstCapacity(t *testing.T) {
 	jobs := []*Job{jobOf("A", 2), jobOf("A", 2)}
 	require.Empty(t, cj.endHandoff(jobs, map[string]int{"A": 5}, now))
 	require.Equal(t, 2, a.claimed)
-	require.Zero(t, cj.reservedRoom)
+	require.Zero(t, cj.reservedCapacity)
 	j, direct := cj.next(now)
 	require.Same(t, jobs[0], j)
 	require.True(t, direct)
@@ -107,17 +107,17 @@ func TestReservedSlotsCountAgainstCapacity(t *testing.T) {
 func TestDrainWaitsForLastHandoff(t *testing.T) {
 	t.Parallel()
 	cj := idleJobs()
-	room := map[string]int{"A": 1}
-	require.NotEmpty(t, cj.reserveHandoff(room, time.Now()))
-	require.NotEmpty(t, cj.reserveHandoff(room, time.Now()))
+	capacity := map[string]int{"A": 1}
+	require.NotEmpty(t, cj.reserveHandoff(capacity, time.Now()))
+	require.NotEmpty(t, cj.reserveHandoff(capacity, time.Now()))
 	cj.drain()
-	cj.endHandoff(nil, room, time.Now())
+	cj.endHandoff(nil, capacity, time.Now())
 	select {
 	case <-cj.handoffsDone:
 		t.Fatal("one is left")
 	default:
 	}
-	cj.endHandoff(nil, room, time.Now())
+	cj.endHandoff(nil, capacity, time.Now())
 	<-cj.handoffsDone
-	require.Nil(t, cj.reserveHandoff(room, time.Now()))
+	require.Nil(t, cj.reserveHandoff(capacity, time.Now()))
 }

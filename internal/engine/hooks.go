@@ -16,7 +16,7 @@ const (
 	maxTargets = 1000 // of one call
 	// maxHookCalls bounds the concurrent calls for one channel and priority.
 	maxHookCalls = 4
-	// quickHook is how long jobs at the hook keep their room in the batch. That keeps lower priorities from taking it, but a
+	// quickHook is how long jobs at the hook keep their capacity in the batch. That keeps lower priorities from taking it, but a
 	// slow hook must not keep it from other jobs.
 	quickHook = 50 * time.Millisecond
 	// Each job that a hook stops pauses its partition, so that a backlog does not spin. A failed call pauses all partitions with users.
@@ -27,7 +27,7 @@ const (
 // hookState is one channel and priority's use of the hooks.
 type hookState struct {
 	calls                int
-	reserved, unreserved int  // jobs at the Resolve hook, with and without room in the batch
+	reserved, unreserved int  // jobs at the Resolve hook, with and without capacity in the batch
 	slow                 bool // the last call took longer than quickHook
 	resolveAt            time.Time
 }
@@ -59,7 +59,7 @@ func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time
 	return ch.hooks.Has(need) && (!need.Has(store.HookResolve) || (h.calls < maxHookCalls && !now.Before(h.resolveAt)))
 }
 
-// allowsHooks also limits the jobs at a slow hook, because they all need room when it returns.
+// allowsHooks also limits the jobs at a slow hook, because they all need capacity when it returns.
 func (a *allowance) allowsHooks(f *partition) bool {
 	need, ch := f.Hooks(), a.channel
 	return ch.hooksReady(need, a.priority, a.now) &&
@@ -74,7 +74,7 @@ func (ch *channelState) resolvingFrom(priority int) (n int) {
 	return n
 }
 
-// atSlowHook returns how many jobs will need room in the batch when the hook returns.
+// atSlowHook returns how many jobs will need capacity in the batch when the hook returns.
 func (ch *channelState) atSlowHook() (n int) {
 	for p := low; p <= high; p++ {
 		n += ch.priorities[p].hooks.unreserved
@@ -151,7 +151,7 @@ func (cj *claimedJobs) setReserved(c *hookCall, reserved bool) {
 		n = -n
 	}
 	h.reserved, h.unreserved = h.reserved+n, h.unreserved-n
-	cj.reserveRoom(c.channel, n)
+	cj.reserveCapacity(c.channel, n)
 }
 
 // startHookCalls starts the calls that the last claim has queued. Only the claimer uses that list.

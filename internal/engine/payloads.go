@@ -72,10 +72,10 @@ func (j *Job) packedBytes() int {
 
 // payloadMemory accounts for loaded payloads and cached contents, by size class. It is guarded by claimedJobs.mu.
 type payloadMemory [LoadConnections]struct {
-	free      int
-	forHigh   int // of free, so that batches and the cache cannot keep a login code waiting
-	cacheRoom int // less than the rest, so that the cache alone never stops a job
-	contents  map[contentKey]*cachedContent
+	free          int
+	forHigh       int // of free, so that batches and the cache cannot keep a login code waiting
+	cacheCapacity int // less than the rest, so that the cache alone never stops a job
+	contents      map[contentKey]*cachedContent
 }
 
 type contentKey struct{ tenant, hash string }
@@ -85,14 +85,14 @@ type contentKey struct{ tenant, hash string }
 type cachedContent struct {
 	contentKey
 	jobs   int
-	data   []byte    // nil unless it is shared and there was room
+	data   []byte    // nil unless it is shared and there was capacity
 	seenAt time.Time // before the last statement that found it was sent
 }
 
 func newPayloadMemory(budget int) (m payloadMemory) {
 	for class, size := range [...]int{smallPayloads: budget / 4, largePayloads: budget - budget/4} {
 		m[class].free = size
-		m[class].cacheRoom = size / 2
+		m[class].cacheCapacity = size / 2
 		m[class].contents = map[contentKey]*cachedContent{}
 	}
 	m[smallPayloads].forHigh = m[smallPayloads].free / 4
@@ -169,7 +169,7 @@ func (m *payloadMemory) detach(j *Job) {
 
 func (m *payloadMemory) setData(class int, c *cachedContent, data []byte) {
 	m[class].free += len(c.data) - len(data)
-	m[class].cacheRoom += len(c.data) - len(data)
+	m[class].cacheCapacity += len(c.data) - len(data)
 	c.data = data
 }
 
@@ -194,7 +194,7 @@ func (cj *claimedJobs) cache(j *Job, found content.Set, began time.Time) {
 	p, m := j.packed, &cj.memory[j.packed.class]
 	fits := m.free+p.manifest.Bytes > m.forHigh // a backlog always fills the budget, so allow the same excess as admits
 	for _, c := range p.contents {
-		if data := found[c.hash]; c.data != nil || fits && c.jobs > 1 && len(data) <= m.cacheRoom {
+		if data := found[c.hash]; c.data != nil || fits && c.jobs > 1 && len(data) <= m.cacheCapacity {
 			cj.memory.setData(p.class, c, data)
 			c.seenAt = began
 		}

@@ -30,7 +30,7 @@ type channelPlan struct {
 	serial  bool // see overlaps
 }
 
-// plan decides what to claim and reserves room for it. Every plan must be passed to addClaimed or claimFailed.
+// plan decides what to claim and reserves capacity for it. Every plan must be passed to addClaimed or claimFailed.
 func (cj *claimedJobs) plan(now time.Time, full bool) (plans []channelPlan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
@@ -45,7 +45,7 @@ func (cj *claimedJobs) plan(now time.Time, full bool) (plans []channelPlan) {
 			return 0
 		}
 		p.Signals, ch.lastClaim = ch.sync.readSignals(now), now
-		cj.reserveRoom(ch, p.Limit)
+		cj.reserveCapacity(ch, p.Limit)
 		plans = append(plans, p)
 		return p.Limit
 	})
@@ -59,9 +59,9 @@ func (cj *claimedJobs) planChannel(p *channelPlan, limit int, now time.Time) {
 		p.Ranges, p.Limit = []store.Range{p.probe.Range}, min(p.probe.Limit, limit)
 		return
 	}
-	// Claim in batches, not job by job as room comes free, but often enough to find a HIGH job.
-	if a := cj.allowance(ch, max(ch.top(), low), now); a.room < a.want && now.Sub(ch.lastClaim) < min(cj.poll, rateWindow) &&
-		min(limit, a.room) < min(claimSize, (min(ch.share.maxClaimed, a.want)+1)/2) {
+	// Claim in batches, not job by job as capacity comes free, but often enough to find a HIGH job.
+	if a := cj.allowance(ch, max(ch.top(), low), now); a.capacity < a.want && now.Sub(ch.lastClaim) < min(cj.poll, rateWindow) &&
+		min(limit, a.capacity) < min(claimSize, (min(ch.share.maxClaimed, a.want)+1)/2) {
 		return
 	}
 	if cj.lowShare > 0 && cj.planLowShare(p, limit, now) {
@@ -71,17 +71,17 @@ func (cj *claimedJobs) planChannel(p *channelPlan, limit int, now time.Time) {
 }
 
 // planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those partitions
-// run short, the room belongs to that priority's other partitions.
+// run short, the capacity belongs to that priority's other partitions.
 func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
 	ch, worthwhile := p.channel, false
 	for _, priority := range priorities {
 		a, ps := allow(priority), &ch.priorities[priority]
-		forHighSlot := a.room <= 0 && priority == high && cj.highSlotIsFree(a)
+		forHighSlot := a.capacity <= 0 && priority == high && cj.highSlotIsFree(a)
 		if forHighSlot {
-			a.room, a.slow = 1, 0
+			a.capacity, a.slow = 1, 0
 		}
-		a.room = min(max(a.room, 0), limit)
-		if a.room > 0 && !worthwhile && p.addNewest(ps) {
+		a.capacity = min(max(a.capacity, 0), limit)
+		if a.capacity > 0 && !worthwhile && p.addNewest(ps) {
 			return
 		}
 		if ch.byPartition(priority) {
@@ -89,15 +89,15 @@ func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit in
 				worthwhile = true
 				break
 			}
-			if a.room > 0 && ch.backlog == priority {
+			if a.capacity > 0 && ch.backlog == priority {
 				ch.backlog = 0
 			}
-		} else if a.room > 0 && (!forHighSlot || ps.waiting == 0) {
+		} else if a.capacity > 0 && (!forHighSlot || ps.waiting == 0) {
 			// From here on, a wake-up is newer than what the claim sees.
 			worthwhile, ps.more = worthwhile || ps.mayHaveDue(), false
-			a.room = min(a.room+2*ps.skipped, limit)
-			p.add(store.Range{Priority: int16(priority), Low: ps.cursor, LowSince: ps.cursorAt, Limit: a.room})
-			p.Limit = max(p.Limit, a.room)
+			a.capacity = min(a.capacity+2*ps.skipped, limit)
+			p.add(store.Range{Priority: int16(priority), Low: ps.cursor, LowSince: ps.cursorAt, Limit: a.capacity})
+			p.Limit = max(p.Limit, a.capacity)
 		}
 	}
 	if !worthwhile {
@@ -127,7 +127,7 @@ func (cj *claimedJobs) planLowShare(p *channelPlan, limit int, now time.Time) bo
 		cj.planPriorities(p, lower, limit, func(priority int) *allowance {
 			a := cj.allowance(ch, priority, now)
 			if priority < top {
-				a.room = min(owed, a.want)
+				a.capacity = min(owed, a.want)
 			}
 			return a
 		})
@@ -154,7 +154,7 @@ type tenantTurn struct {
 	weight, quota int
 }
 
-// addPartitions shares the room among the next tenants of the round. It lists more tenants than fit, because other workers
+// addPartitions shares the capacity among the next tenants of the round. It lists more tenants than fit, because other workers
 // may have drained some; the statement stops when it has enough.
 func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly bool) (added bool) {
 	turns, extra := a.nextTenants(newPartitionsOnly), 0
@@ -172,7 +172,7 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 		}
 	}
 	if added {
-		p.Limit = min(max(p.Limit, a.room+extra), limit)
+		p.Limit = min(max(p.Limit, a.capacity+extra), limit)
 	}
 	return added
 }
@@ -181,16 +181,16 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 // come first.
 func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 	ch, ps := a.channel, &a.channel.priorities[a.priority]
-	if a.room == 0 && !ch.restricted() {
+	if a.capacity == 0 && !ch.restricted() {
 		return nil
 	}
 	for t := range ps.partitions.tenants {
-		if ch.tenantRoom(t.name, a.priority, a.now) == 0 {
+		if ch.tenantCapacity(t.name, a.priority, a.now) == 0 {
 			continue
 		}
 		next := tenantTurn{weight: ch.limits.Weight(t.name)}
 		for _, f := range t.partitions {
-			if (f.skipped > 0 || (a.room > 0 && (!newPartitionsOnly || ps.byPartition[f.Partition] == nil))) && a.allows(f) {
+			if (f.skipped > 0 || (a.capacity > 0 && (!newPartitionsOnly || ps.byPartition[f.Partition] == nil))) && a.allows(f) {
 				next.partitions = append(next.partitions, f)
 			}
 		}
@@ -200,7 +200,7 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 		if load := ch.tenants[t.name]; load != nil {
 			next.load = *load
 		}
-		if turns = append(turns, next); len(turns) >= min(2*a.room+maxCompared, maxTenantsPerClaim) {
+		if turns = append(turns, next); len(turns) >= min(2*a.capacity+maxCompared, maxTenantsPerClaim) {
 			break
 		}
 	}
@@ -230,12 +230,12 @@ func weighted(turns []tenantTurn) bool {
 	return slices.ContainsFunc(turns, func(t tenantTurn) bool { return t.weight != turns[0].weight })
 }
 
-// setQuotas divides the room so that all tenants have equally many jobs waiting.
+// setQuotas divides the capacity so that all tenants have equally many jobs waiting.
 //
 // With different weights, it uses deficit round robin, because a single claim may be too small to divide: a tenant stays
 // at the front of the round until it has used up a credit in proportion to its weight.
 func (a *allowance) setQuotas(turns []tenantTurn) {
-	total := a.room
+	total := a.capacity
 	weights := 0
 	byWeight := weighted(turns)
 	for _, t := range turns {
@@ -246,13 +246,13 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 		tenant, quota := t.partitions[0].tenant, ceilDiv(total*t.weight, weights)-t.load.waiting[a.priority]
 		if byWeight {
 			if tenant.credit <= 0 {
-				tenant.credit = ceilDiv(a.room, weights) * t.weight
+				tenant.credit = ceilDiv(a.capacity, weights) * t.weight
 			}
 			quota = min(tenant.credit, quota+t.weight)
 		} else {
 			tenant.credit = 0
 		}
-		t.quota = min(max(quota, 0), a.room, a.channel.tenantRoom(tenant.name, a.priority, a.now))
+		t.quota = min(max(quota, 0), a.capacity, a.channel.tenantCapacity(tenant.name, a.priority, a.now))
 	}
 }
 
@@ -267,7 +267,7 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 	for i := range plans {
 		p := &plans[i]
 		own := ofChannel(jobs, p.Channel)
-		cj.reserveRoom(p.channel, -p.Limit)
+		cj.reserveCapacity(p.channel, -p.Limit)
 		switch {
 		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved): // only the pre-send checks can tell which one may probe
 			cj.addHookCall(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
@@ -286,7 +286,7 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 		}
 		if overlaps(plans, jobs) { // addChecked adds them
 			p.channel.checking = own
-			cj.reserveRoom(p.channel, len(own))
+			cj.reserveCapacity(p.channel, len(own))
 			continue
 		}
 		surplus = append(surplus, cj.add(p.channel, cj.takeUnresolved(p.channel, own, now), now)...)
@@ -294,12 +294,12 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 	return surplus, filled
 }
 
-// claimFailed frees the room of a claim that returned an error.
+// claimFailed frees the capacity of a claim that returned an error.
 func (cj *claimedJobs) claimFailed(plans []channelPlan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, p := range plans {
-		cj.reserveRoom(p.channel, -p.Limit)
+		cj.reserveCapacity(p.channel, -p.Limit)
 		p.channel.wake()
 	}
 }
@@ -415,7 +415,7 @@ func (cj *claimedJobs) addChecked(now time.Time) (surplus []*Job) {
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
 		if jobs := ch.checking; len(jobs) > 0 {
-			cj.reserveRoom(ch, -len(jobs))
+			cj.reserveCapacity(ch, -len(jobs))
 			ch.checking = nil
 			surplus = append(surplus, cj.add(ch, jobs, now)...)
 		}

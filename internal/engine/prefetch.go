@@ -28,7 +28,7 @@ type bounds struct{ min, max int }
 
 const (
 	// prefetchWindows is how many rate windows of work a channel may hold on top of the minimum batch. That covers the next
-	// claim and the recording of outcomes, and bounds how long a HIGH job waits for room.
+	// claim and the recording of outcomes, and bounds how long a HIGH job waits for capacity.
 	prefetchWindows = 2
 	// shrinkAfter delays shrinking, so that the batch is stable when deliveries finish in bursts.
 	shrinkAfter = time.Second
@@ -52,7 +52,7 @@ func (p *prefetchSize) adjust(jobs int, now time.Time) {
 }
 
 // fitBatch adapts the batch size to throughput, so that it needs no tuning. Channels are sized separately, or a slow
-// one would use a fast one's room to hoard jobs that other workers could run. The caller holds the lock.
+// one would use a fast one's capacity to hoard jobs that other workers could run. The caller holds the lock.
 func (cj *claimedJobs) fitBatch(now time.Time) {
 	if cj.bounds.max <= cj.bounds.min {
 		cj.fitShares(now)
@@ -75,7 +75,7 @@ func (cj *claimedJobs) fitBatch(now time.Time) {
 func (cj *claimedJobs) fitShares(now time.Time) {
 	for _, ch := range cj.channels {
 		ch.prefetch.adjust(ch.recentWork(now)+ch.atSlowHook(), now)
-		inCalls := ch.batchedJobs() + (cj.concurrency+2)*ch.maxPerCall() // fillBatch needs spare room
+		inCalls := ch.batchedJobs() + (cj.concurrency+2)*ch.maxPerCall() // fillBatch needs spare capacity
 		ch.share.maxClaimed = min(fixedPrefetch+inCalls+ch.prefetch.jobs, cj.batch)
 	}
 }
@@ -86,7 +86,7 @@ func (ch *channelState) recentWork(now time.Time) int {
 }
 
 // share holds a channel's minimum and maximum share of the worker. The minimum is reserved, so a provider that hangs
-// blocks only its own channel. With less room than channels, nothing is reserved and they take turns.
+// blocks only its own channel. With less capacity than channels, nothing is reserved and they take turns.
 type share struct {
 	minClaimed, maxClaimed int // claimed jobs
 	minRunning, maxRunning int // concurrent deliveries
@@ -110,7 +110,7 @@ func (ch *channelState) unusedShare() int { return max(0, ch.share.minClaimed-ch
 // divide offers each channel that may have due jobs its own part of the batch. The rest is offered to the channels with a
 // backlog, or to all if none has one. use returns how much of an offer it took.
 func (cj *claimedJobs) divide(use func(ch *channelState, limit int) int) {
-	spare := cj.batch - len(cj.all) - cj.reservedRoom
+	spare := cj.batch - len(cj.all) - cj.reservedCapacity
 	var wanting, busy []*channelState
 	for _, ch := range cj.channels {
 		spare -= ch.unusedShare()
@@ -139,15 +139,15 @@ func (cj *claimedJobs) divide(use func(ch *channelState, limit int) int) {
 	}
 }
 
-// roomFor returns how many more jobs ch can hold without using other channels' reserved shares.
-func (cj *claimedJobs) roomFor(ch *channelState) int {
-	room := cj.batch - len(cj.all) - cj.reservedRoom
+// capacityFor returns how many more jobs ch can hold without using other channels' reserved shares.
+func (cj *claimedJobs) capacityFor(ch *channelState) int {
+	capacity := cj.batch - len(cj.all) - cj.reservedCapacity
 	for _, other := range cj.channels {
 		if other != ch {
-			room -= other.unusedShare()
+			capacity -= other.unusedShare()
 		}
 	}
-	return min(room, ch.share.maxClaimed-ch.claimed)
+	return min(capacity, ch.share.maxClaimed-ch.claimed)
 }
 
 // turnover returns how many slots will come free within the horizon, if ch also fills so many free ones.
@@ -182,23 +182,23 @@ type allowance struct {
 	priority int
 	now      time.Time
 	want     int // in all
-	room     int // want, less the jobs that will start first
+	capacity int // want, less the jobs that will start first
 	slow     int
 	budgets  map[*provider]*breaker.Budget
 }
 
 func (cj *claimedJobs) allowance(ch *channelState, priority int, now time.Time) *allowance {
 	free := cj.obtainableSlots(ch, priority, now)
-	a := &allowance{channel: ch, priority: priority, now: now, slow: ch.slowRoom(priority, free, now) * ch.perCall()}
+	a := &allowance{channel: ch, priority: priority, now: now, slow: ch.slowCapacity(priority, free, now) * ch.perCall()}
 	a.want = min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now)) * ch.perCall()
-	a.room = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
+	a.capacity = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
 	for p := priority; p <= high; p++ {
 		for _, q := range ch.priorities[p].queues {
 			target := ch.targetOf(q.front(), now)
 			n := target.provider.wholeCalls(q.len())
 			a.take(q.front().traits, target, n)
 			if !target.Wait {
-				a.room -= n
+				a.capacity -= n
 			}
 		}
 	}
@@ -237,7 +237,7 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 	fast := len(ch.slots) - ch.slow
 	for _, j := range jobs {
 		target, fits := ch.targetOf(j, now), !ch.stuck() && !j.stopped()
-		if ch.tenantRoom(j.Tenant, int(j.Priority), now) == 0 {
+		if ch.tenantCapacity(j.Tenant, int(j.Priority), now) == 0 {
 			fits = false
 			ch.priorities[j.Priority].partitions.add(j.partition()) // so that the next claim skips it
 		}
@@ -333,9 +333,9 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 	return at, cj.ticking
 }
 
-// tenantRoom returns how many more of a tenant's jobs may wait in ch: none while it is held, and otherwise as many as its
+// tenantCapacity returns how many more of a tenant's jobs may wait in ch: none while it is held, and otherwise as many as its
 // rate allows within the horizon.
-func (ch *channelState) tenantRoom(tenant string, priority int, now time.Time) int {
+func (ch *channelState) tenantCapacity(tenant string, priority int, now time.Time) int {
 	limits := ch.limits.Of(tenant)
 	switch {
 	case ch.limits.Held(tenant, ch.Channel, int16(priority), now):
@@ -344,13 +344,13 @@ func (ch *channelState) tenantRoom(tenant string, priority int, now time.Time) i
 	case limits == nil || limits.Rate == 0:
 		return unlimited
 	}
-	room := int(math.Ceil(limits.Rate * horizon.Seconds()))
+	capacity := int(math.Ceil(limits.Rate * horizon.Seconds()))
 	if load := ch.tenants[tenant]; load != nil {
 		for _, waiting := range load.waiting[priority:] {
-			room -= waiting
+			capacity -= waiting
 		}
 	}
-	return max(room, 0)
+	return max(capacity, 0)
 }
 
 // hasLimitedTenant reports whether a priority has due jobs that their tenant's limits or a budget may delay.

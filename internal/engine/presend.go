@@ -216,7 +216,7 @@ func (ch *channelState) checkingFrom(priority int) int {
 	return sort.Search(len(ch.checking), func(i int) bool { return int(ch.checking[i].Priority) < priority })
 }
 
-// checkInBackground runs the pre-send checks on jobs while the claimer makes its next claim. Their room stays reserved meanwhile. The
+// checkInBackground runs the pre-send checks on jobs while the claimer makes its next claim. Their capacity stays reserved meanwhile. The
 // claimer waits for c.checking before it adds more jobs, so they stay in order, and before it stops.
 //
 // A claim with digest items is checked at once, because the next claim must find their digests. Its other jobs start first.
@@ -247,7 +247,7 @@ func (cj *claimedJobs) addAllButItems(now time.Time) (surplus []*Job) {
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
 		if jobs := slices.DeleteFunc(slices.Clone(ch.checking), (*Job).isDigestItem); len(jobs) > 0 {
-			cj.reserveRoom(ch, -len(jobs))
+			cj.reserveCapacity(ch, -len(jobs))
 			ch.checking = digestItems(ch.checking)
 			surplus = append(surplus, cj.add(ch, jobs, now)...)
 		}

@@ -73,11 +73,11 @@ func TestJobsBeingCheckedKeepTheirPlace(t *testing.T) {
 	require.False(t, cj.canStartPromptly(ch, 1, now), "a handoff must not overtake them")
 	for priority, ahead := range map[int]int{low: overlapFrom, normal: overlapFrom, high: 0} {
 		a := cj.allowance(ch, priority, now)
-		require.Equal(t, ahead, a.want-a.room, "priority %d", priority)
+		require.Equal(t, ahead, a.want-a.capacity, "priority %d", priority)
 	}
 
 	require.Empty(t, cj.addChecked(now))
-	require.Zero(t, cj.reservedRoom)
+	require.Zero(t, cj.reservedCapacity)
 	require.Equal(t, jobs, cj.takeWaiting())
 }
 

@@ -119,7 +119,7 @@ func (cj *claimedJobs) hasSlotFor(ch *channelState, partition store.Candidate, n
 	}
 	free := cj.obtainableSlots(ch, priority, now)
 	slow := ch.partitionTarget(breaker.TraitsOfPartition(partition.Partition), partition.Partition, priority, now).Slow
-	return free+ch.turnover(0, now) > 0 && (!slow || ch.slowRoom(priority, free, now) > 0)
+	return free+ch.turnover(0, now) > 0 && (!slow || ch.slowCapacity(priority, free, now) > 0)
 }
 
 // startProbe uses a new grant.

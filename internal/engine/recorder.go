@@ -78,7 +78,7 @@ const (
 )
 
 // expectsMore reports whether queued is a few successes whose channels have further calls in progress. They must leave enough
-// room for the next claim.
+// capacity for the next claim.
 func (cj *claimedJobs) expectsMore(queued []outcome) bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()

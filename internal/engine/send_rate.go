@@ -241,7 +241,7 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	jobs, backlog := ch.waiting, 0
 	for p := high; p >= low && backlog < chunk; p-- {
 		a := cj.allowance(ch, p, now)
-		a.room = 1
+		a.capacity = 1
 		for _, t := range a.nextTenants(false) {
 			for _, f := range t.partitions {
 				backlog += a.take(f.traits, a.target(f), chunk)

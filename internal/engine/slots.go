@@ -66,8 +66,8 @@ func (cj *claimedJobs) fairShare(ch *channelState, priority int, now time.Time) 
 	return cj.concurrency - min(need, cj.concurrency*rivals/(rivals+1))
 }
 
-// slowRoom returns how many more slow calls ch may have if it gets free more slots.
-func (ch *channelState) slowRoom(priority, free int, now time.Time) int {
+// slowCapacity returns how many more slow calls ch may have if it gets free more slots.
+func (ch *channelState) slowCapacity(priority, free int, now time.Time) int {
 	capacity, fast := len(ch.slots)+free, 0
 	for p := priority; p <= high; p++ {
 		fast += ch.priorities[p].demand.value(now)
@@ -145,7 +145,7 @@ func (cj *claimedJobs) choose(ch *channelState, priority int, now time.Time) (be
 	for _, q := range ch.priorities[priority].queues {
 		j := q.front()
 		target := ch.targetOf(j, now)
-		needsHighSlot := free.general == 0 || (target.Slow && ch.slowRoom(priority, free.general, now) <= 0)
+		needsHighSlot := free.general == 0 || (target.Slow && ch.slowCapacity(priority, free.general, now) <= 0)
 		if target.Open || target.Wait || !cj.memory.admits(j) || (needsHighSlot && !ch.qualifiesForHighSlot(j, target)) {
 			continue
 		}
@@ -333,7 +333,7 @@ func (ch *channelState) batchedJobs() (n int) {
 // wholeCalls rounds a number of jobs up to full batches, because a partial batch costs a whole call.
 func (p *provider) wholeCalls(jobs int) int { return ceilDiv(jobs, p.perCall) * p.perCall }
 
-// fillBatch forms a batch of j, which has just taken a slot, and the jobs behind it in q. It uses at most half of the room
+// fillBatch forms a batch of j, which has just taken a slot, and the jobs behind it in q. It uses at most half of the capacity
 // that running jobs and free slots leave, so that batches that hang cannot block the claim of a HIGH job.
 func (cj *claimedJobs) fillBatch(j *Job, q *partitionQueue, now time.Time) {
 	ch, p := j.channel, j.provider
@@ -354,7 +354,7 @@ func (cj *claimedJobs) fillBatch(j *Job, q *partitionQueue, now time.Time) {
 		return
 	}
 	p.perCall = max(p.Batching.Max*batchBytesPerJob/max(j.packedBytes(), batchBytesPerJob), 1)
-	size := min(p.Batching.Max, (cj.roomFor(ch)+cj.reservedRoom+ch.waiting-(cj.concurrency-cj.active)+1)/2)
+	size := min(p.Batching.Max, (cj.capacityFor(ch)+cj.reservedCapacity+ch.waiting-(cj.concurrency-cj.active)+1)/2)
 	c, bytesLeft := &batchCall{jobs: []*Job{j}}, p.Batching.Max*batchBytesPerJob-j.packedBytes()
 	for _, o := range slices.Clone(q.first(2 * size)) {
 		if len(c.jobs) < size && !restricted(o) && o.packedBytes() <= bytesLeft && cj.memory.hasSpare(o) && accepts(o) {

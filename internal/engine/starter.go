@@ -142,7 +142,7 @@ func (s *starter) withoutDeferred(jobs []*Job) []*Job {
 // prepare starts jobs or returns them to the queue. Their attempts are refunded, because no provider was called. It
 // returns false after a database error.
 func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
-	defer s.e.jobs.wakeClaimer() // returned jobs free up room
+	defer s.e.jobs.wakeClaimer() // returned jobs free up capacity
 	defer s.tenants.storeRefunds(ctx)
 	defer s.e.startRunners()
 	defer s.startBatches()
