@@ -144,7 +144,7 @@ func isLink(link string) bool {
 	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && len(link) <= maxLinkBytes && !strings.ContainsFunc(link, unsafe)
 }
 
-// checks returns the stored rules of the pre-send checks, in the order in which they apply.
+// checks returns the pre-send checks, in the order in which they apply.
 func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 	pool, suppressions := cfg.Pool, suppression.Check{
 		Store: w.store, Pool: cfg.AdmitPool, Canonical: address.Canonical, International: w.international,

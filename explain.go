@@ -51,7 +51,7 @@ type CauseCode string
 // Causes for jobs that wait for the Prepare hook or their category's [Policy].
 const (
 	CauseSnoozed        CauseCode = "snoozed"            // WorkerConfig.Prepare returned Snooze
-	CauseNoPolicy       CauseCode = "policy_unavailable" // the pre-send checks could not read its rules
+	CauseNoPolicy       CauseCode = "policy_unavailable" // the pre-send checks could not read their rules
 	CauseQuietHours     CauseCode = "quiet_hours"        // the recipient is in the category's quiet hours
 	CauseCategoryLimit  CauseCode = "category_limit"     // the recipient has reached one of the category's limits
 	CausePolicyUnusable CauseCode = "policy_unusable"    // a worker lacks the time zone or UnsubscribeURL, or the policy is malformed or lacks links

@@ -188,7 +188,7 @@ func (n *Notification) checkSchedule() error {
 
 const maxGroupBytes = 255
 
-// options validates and returns the fields thin the pre-send checks acts on.
+// options validates and returns the fields that the pre-send checks act on.
 func (n *Notification) options() (store.Options, error) {
 	o := store.Options{
 		Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive,

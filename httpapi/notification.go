@@ -221,7 +221,7 @@ func refusedResult(err error) resultBody {
 	return resultBody{Error: &resultErrorBody{Code: f.code, Errors: append([]httpserver.FieldError{}, f.errors...)}}
 }
 
-// option decodes a member thin the pre-send checks acts on, and reports whether name is one.
+// option decodes a member that the pre-send checks act on, and reports whether name is one.
 func (d *notificationDecoder) option(name string, value []byte) bool {
 	switch name {
 	case "user":

@@ -158,7 +158,8 @@ func (r Reader) LongestBacklogs(ctx context.Context, channels []string, held map
 // firstPartitions is how many partitions longestPartitions examines first.
 const firstPartitions = 100
 
-// longestPartitions passes partitions to lowerLag, longest wait first, until the rest have waited no longer than a ready partition of their channel.
+// longestPartitions passes partitions to lowerLag, longest wait first, until the rest have waited no longer than a ready
+// partition of their channel.
 func longestPartitions(rest []store.Backlog, held map[string]map[store.Scope]bool, lowerLag func([]store.Backlog) error) (partitions []store.Backlog, err error) {
 	slices.SortFunc(rest, func(a, b store.Backlog) int { return cmp.Compare(b.Lag, a.Lag) })
 	ready := map[string]time.Duration{}

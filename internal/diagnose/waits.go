@@ -193,7 +193,8 @@ func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.Tena
 	return d, nil
 }
 
-// maxTurns limits the jobs of a list whose positions are read, because each read counts up to store.AheadCap jobs of each partition.
+// maxTurns limits the jobs of a list whose positions are read, because each read counts up to store.AheadCap jobs of each
+// partition.
 const maxTurns = 10
 
 // applyRate checks whether the jobs ahead use up the tenant's rate, unless the job has another reason to wait. If they do,

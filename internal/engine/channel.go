@@ -151,7 +151,7 @@ func (ch *channelState) attach(j *Job) {
 	j.channel = ch
 	j.load = load
 	load.weight = ch.limits.Weight(j.Tenant)
-	j.prepares = j.prepares || ch.prepares(j.Claimed) // the pre-send checks may rely on its earlier result
+	j.prepares = j.prepares || ch.prepares(j.Claimed) // the pre-send checks may rely on their earlier result
 	load.jobs++
 	ch.claimed++
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// A claim's jobs with a user go to the Resolve hook on a goroutine of their own, pass the pre-send checks there, and then join the waiting
-// jobs. They are stored in partitions of their own, which claims skip while a hook is missing, busy or failing.
+// A claim's jobs with a user go to the Resolve hook on a goroutine of their own, pass the pre-send checks there, and then join
+// the waiting jobs. They are stored in partitions of their own, which claims skip while a hook is missing, busy or failing.
 
 const (
 	maxTargets = 1000 // of one call
@@ -19,7 +19,8 @@ const (
 	// quickHook is how long jobs at the hook keep their capacity in the batch. That keeps lower priorities from taking it, but a
 	// slow hook must not keep it from other jobs.
 	quickHook = 50 * time.Millisecond
-	// Each job that a hook stops pauses its partition, so that a backlog does not spin. A failed call pauses all partitions with users.
+	// Each job that a hook stops pauses its partition, so that a backlog does not spin. A failed call pauses all partitions
+	// with users.
 	pausePerFailure = 10 * time.Millisecond
 	maxHookPause    = time.Second
 )

@@ -23,7 +23,7 @@ func TestOnlyAFailedHookCallPausesOtherPartitions(t *testing.T) {
 		"failed call":    {store.WaitsForResolve, true},
 	} {
 		j := &Job{
-			Claimed: &store.Claimed{Tenant: "acme", Subqueue: both.Cursor(""), Priority: high},
+			Claimed: &store.Claimed{Tenant: "acme", Subqueue: both.AppendTo(""), Priority: high},
 			verdict: presend.Verdict{Action: presend.Wait, Reason: c.reason}, resolution: &presend.Resolution{CallFailed: c.callFailed},
 		}
 		ch, own := &channelState{hooks: both}, &partition{DuePartition: store.DuePartition{Partition: j.storedPartition()}}

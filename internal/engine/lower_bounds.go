@@ -11,8 +11,8 @@ import (
 
 // An old snapshot keeps the index entries of every job claimed since it began, and a scan from the beginning must read them
 // all. That would stop the claimer for longer and longer. While such scans are slow, a background task does them instead. It
-// gives each priority a lower bound, which claims and partition scans use in place of the beginning. Each use of the lower bounds requests another
-// search, which finds the jobs below them. An idle worker therefore searches only as often as it polls.
+// gives each priority a lower bound, which claims and partition scans use in place of the beginning. Each use of the lower
+// bounds requests another search, which finds the jobs below them. An idle worker therefore searches only as often as it polls.
 
 const (
 	// slowScan is the duration from which a scan is slow, not counting claimCost for each job that it claims.
@@ -20,7 +20,8 @@ const (
 	claimCost = 50 * time.Microsecond
 	// lowerBoundMargin is how late a job can commit and still be above the lower bound.
 	lowerBoundMargin = time.Second
-	// The task takes at most one part in lowerBoundShare of the time. A job below the lower bound waits no longer than for a timing.FullLook.
+	// The task takes at most one part in lowerBoundShare of the time. A job below the lower bound waits no longer than for a
+	// timing.FullLook.
 	lowerBoundShare = 8
 	// lowerBoundRetry is the pause after a search that set no lower bounds. Every claim looks slow if the database is far away.
 	lowerBoundRetry = 5 * time.Second

@@ -26,8 +26,8 @@ const (
 	skipCost = time.Millisecond
 )
 
-// partitions is the partitions of one channel and priority that are known to have due jobs. They are tracked only while the priority has a backlog or
-// its channel a restriction.
+// partitions is the partitions of one channel and priority that are known to have due jobs. They are tracked only while the
+// priority has a backlog or its channel a restriction.
 type partitions struct {
 	round    list.List // of *tenantPartitions, next to be served first
 	byTenant map[string]*tenantPartitions

@@ -85,7 +85,7 @@ type contentKey struct{ tenant, hash string }
 type cachedContent struct {
 	contentKey
 	jobs   int
-	data   []byte    // nil unless it is shared and there was capacity
+	data   []byte    // nil unless it is shared and it fits
 	seenAt time.Time // before the last statement that found it was sent
 }
 

@@ -70,8 +70,8 @@ func (cj *claimedJobs) planChannel(p *channelPlan, limit int, now time.Time) {
 	cj.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance { return cj.allowance(ch, priority, now) })
 }
 
-// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those partitions
-// run short, the capacity belongs to that priority's other partitions.
+// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those
+// partitions run short, the capacity belongs to that priority's other partitions.
 func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
 	ch, worthwhile := p.channel, false
 	for _, priority := range priorities {
@@ -304,8 +304,8 @@ func (cj *claimedJobs) claimFailed(plans []channelPlan) {
 	}
 }
 
-// sortByPartition puts jobs in the order of the plan's partitions. A claim that is sized for one batch can return several partitions, of
-// which only the first may get a call.
+// sortByPartition puts jobs in the order of the plan's partitions. A claim that is sized for one batch can return several
+// partitions, of which only the first may get a call.
 func (p *channelPlan) sortByPartition(jobs []*Job) {
 	positions := make(map[store.Partition]int)
 	for i, r := range p.Ranges {

@@ -73,7 +73,7 @@ func TestLargeConfiguredBatchAllowsConcurrentCallsOfASlowHook(t *testing.T) {
 	ch.hooks = store.HookResolve
 	ch.priorities[low].hooks = hookState{calls: 1, unreserved: maxTargets, slow: true}
 	cj.fitBatch(now)
-	withUsers := &partition{DuePartition: store.DuePartition{Partition: store.Partition{Subqueue: store.HookResolve.Cursor("")}}}
+	withUsers := &partition{DuePartition: store.DuePartition{Partition: store.Partition{Subqueue: store.HookResolve.AppendTo("")}}}
 	require.True(t, cj.allowance(ch, low, now).allowsHooks(withUsers))
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// needsCheck reports whether j must pass the pre-send checks, or pass it again, before it starts.
+// needsCheck reports whether j must pass the pre-send checks, or pass them again, before it starts.
 func (j *Job) needsCheck(now time.Time) bool {
 	return j.resolutionOutdated(now) || j.verdictOutdated(now) && (j.rulesOutdated(now) || j.channel.checks.Apply(j.Claimed))
 }
@@ -201,9 +201,9 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 // overlapFrom is the size from which checking and starting a claim's jobs would noticeably delay the next claim.
 const overlapFrom = 128
 
-// overlaps reports whether jobs pass the pre-send checks in checkInBackground, after their claim is accounted for. They may not if that
-// depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Jobs with
-// a user pass it after their hook instead.
+// overlaps reports whether jobs pass the pre-send checks in checkInBackground, after their claim is accounted for. They may not
+// if that depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Jobs
+// with a user pass it after their hook instead.
 func overlaps(plans []channelPlan, jobs []*Job) bool {
 	return (len(jobs) >= overlapFrom || slices.ContainsFunc(jobs, (*Job).isDigestItem)) && !jobs[0].Rules.Has(store.RuleTenantLimits) &&
 		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial }) && !slices.ContainsFunc(jobs, (*Job).isUnresolved)
@@ -216,8 +216,8 @@ func (ch *channelState) checkingFrom(priority int) int {
 	return sort.Search(len(ch.checking), func(i int) bool { return int(ch.checking[i].Priority) < priority })
 }
 
-// checkInBackground runs the pre-send checks on jobs while the claimer makes its next claim. Their capacity stays reserved meanwhile. The
-// claimer waits for c.checking before it adds more jobs, so they stay in order, and before it stops.
+// checkInBackground runs the pre-send checks on jobs while the claimer makes its next claim. Their capacity stays reserved
+// meanwhile. The claimer waits for c.checking before it adds more jobs, so they stay in order, and before it stops.
 //
 // A claim with digest items is checked at once, because the next claim must find their digests. Its other jobs start first.
 func (c *claimer) checkInBackground(ctx context.Context, jobs []*Job) {

@@ -185,7 +185,8 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 	return next, partitions
 }
 
-// rank sorts partitions or jobs, best first. Partitions take turns, so that one whose jobs are all stopped does not hide the others.
+// rank sorts partitions or jobs, best first. Partitions take turns, so that one whose jobs are all stopped does not hide the
+// others.
 func (g *grant) rank(candidates []store.Candidate, now time.Time) []store.Candidate {
 	ranked := g.provider.breaker.Rank(g.ProbeGrant, candidates, now)
 	slices.SortStableFunc(ranked, func(x, y store.Candidate) int { return cmp.Compare(g.searches[x.Partition], g.searches[y.Partition]) })

@@ -209,7 +209,7 @@ func (o *outcome) unknown() bool {
 }
 
 // applyReports turns an unknown outcome into a success if a report arrived during the call, so that the job is not
-// dead-lettered first. If the lookup fails, the pre-send checks or the report's recheck settles the job.
+// dead-lettered first. If the lookup fails, the pre-send checks or the report's recheck settle the job.
 func (r *recorder) applyReports(ctx context.Context, batch []outcome) {
 	var ids []uuid.UUID
 	for i := range batch {

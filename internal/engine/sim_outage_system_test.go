@@ -10,11 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/store"
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 func TestSystemLongOutageLosesNothing(t *testing.T) {
-	length, sizes := testlevel.Size(2*time.Hour, 14*time.Hour), []int{3}
+	length, sizes := level.Size(2*time.Hour, 14*time.Hour), []int{3}
 	if *simFull {
 		length, sizes = 14*time.Hour, []int{1, 3, 100, 10_000}
 	}

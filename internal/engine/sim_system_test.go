@@ -6,19 +6,19 @@ import (
 	"flag"
 	"testing"
 
-	testlevel "github.com/notifyq/notifyq/internal/test/level"
+	"github.com/notifyq/notifyq/internal/test/level"
 )
 
 var simFull = flag.Bool("sim.full", false, "simulate the 14-hour outage at every size, which takes minutes")
 
 func TestMain(m *testing.M) {
-	testlevel.Select()
+	level.Select()
 	m.Run()
 }
 
 func TestSystemGeneratedDays(t *testing.T) {
 	t.Parallel()
-	simulateDays(t, 1, testlevel.Size(60, 300))
+	simulateDays(t, 1, level.Size(60, 300))
 }
 
 // Throttling in fleets of slow workers, invoices behind a broken campaign, hangs with two slots or a shared rate,

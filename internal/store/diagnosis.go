@@ -55,8 +55,8 @@ type JobEvent struct {
 // AheadCap bounds the count of jobs ahead.
 const AheadCap = 10_000
 
-// Partitions are served round-robin within a priority, so only the job's own partition is ahead of it there. {higher} selects the jobs of higher
-// priorities that the reader may know about.
+// Partitions are served round-robin within a priority, so only the job's own partition is ahead of it there. {higher} selects
+// the jobs of higher priorities that the reader may know about.
 var situationTemplate = `
 with job as materialized (
     select q.id, q.tenant, q.channel, q.priority, q.status, q.next_attempt_at, q.locked_at, q.subqueue, q.unanswered, q.resume_on

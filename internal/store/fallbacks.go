@@ -254,7 +254,7 @@ func (s *Store) SettleFallbacksOf(ctx context.Context, q Querier, jobs ...uuid.U
 	return err
 }
 
-// wakeFallbacksSQL makes the fallbacks of the jobs in gone due, so thin the pre-send checks decides on them.
+// wakeFallbacksSQL makes the fallbacks of the jobs in gone due, so that the pre-send checks decide on them.
 const wakeFallbacksSQL = `woken as (
     update @notification_queue q
        set next_attempt_at = statement_timestamp(), updated_at = statement_timestamp(), waits_for = null

@@ -38,8 +38,8 @@ func (o *Options) Hooks() (h Hooks) {
 	return h
 }
 
-// The scope of a subqueue ends with a suffix for each hook that its jobs need. They are then partitions of their own, which a worker
-// can skip while its hook is missing, slow or failing.
+// The scope of a subqueue ends with a suffix for each hook that its jobs need. They are then partitions of their own, which a
+// worker can skip while its hook is missing, slow or failing.
 const (
 	resolveSuffix = groupScope + "u"
 	prepareSuffix = groupScope + "t"

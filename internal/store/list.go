@@ -191,7 +191,7 @@ const (
 
 // Scans one index in order, looks up each ID's rows and stops when the page is full. OFFSET 0 forces individual
 // lookups; as a join, 5,000 entries took seconds on unanalyzed tables. IS NOT DISTINCT FROM avoids the tenant index,
-// which was scanned for each ID. Plans are forced; see indexScan for how the index is forced.
+// which was scanned for each ID. See indexScan for how the index is forced.
 //
 // If the page is not full, every row includes the last entry scanned, and a placeholder row carries it if nothing
 // matched. A second statement could skip unread entries if others had left the index in between.

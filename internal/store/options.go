@@ -22,7 +22,7 @@ const (
 	unpackedGuardedFlag       = -guardedFlag
 )
 
-// Options are the attributes of a job thin the pre-send checks acts on. Jobs without any are inserted, claimed and read by
+// Options are the attributes of a job that the pre-send checks act on. Jobs without any are inserted, claimed and read by
 // statements or expressions that leave them out.
 type Options struct {
 	Group     string

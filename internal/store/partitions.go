@@ -87,8 +87,8 @@ select f.tenant, f.subqueue, f.newest, f.step = $6::int
 // afterAllPartitions sorts after every valid tenant.
 var afterAllPartitions = Partition{Tenant: strings.Repeat(string(utf8.MaxRune), 17)}
 
-// ScanPartitions finds the partitions of a channel and priority that have due jobs, ignoring those before lower bound. from is nil or an
-// earlier PartitionScan.Next. A partition may be listed twice, and a paused channel has none.
+// ScanPartitions finds the partitions of a channel and priority that have due jobs, ignoring those before lower bound. from is
+// nil or an earlier PartitionScan.Next. A partition may be listed twice, and a paused channel has none.
 func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, lowerBound time.Time, from *Partition) (found PartitionScan, err error) {
 	if from == nil {
 		from = &afterAllPartitions
@@ -128,8 +128,8 @@ select c.channel, p.priority, coalesce((
   from unnest($1::text[]) as c(channel) cross join unnest(array[{low}, {normal}, {high}]::smallint[]) as p(priority)`)
 
 // OldestDue returns the due time of the oldest due job of each channel and priority, or margin ago if that is earlier. It reads
-// the dead index entries before those jobs, so that claims and partition scans need not. took is measured on the server, so that a slow
-// network does not look like dead entries.
+// the dead index entries before those jobs, so that claims and partition scans need not. took is measured on the server, so
+// that a slow network does not look like dead entries.
 func (s *Store) OldestDue(
 	ctx context.Context, pool *pgxpool.Pool, channels []string, margin time.Duration,
 ) (all []Oldest, took time.Duration, err error) {

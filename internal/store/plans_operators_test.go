@@ -19,7 +19,7 @@ const (
 	slotByID    = "rate_limit_reservations_pkey"
 )
 
-// operatorPlans run only on request, but are forced too, because they may select one job among millions.
+// operatorPlans run only on request, but their plans are forced too, because they may select one job among millions.
 func (p *planTables) operatorPlans() map[string]planned {
 	none := (*string)(nil)
 	id, by := pgUUID(anID), []any{"actor", "reason"}

@@ -62,7 +62,7 @@ const (
 	WaitsForSnooze = "snooze"
 )
 
-// Waiting is a claim thin the pre-send checks returns to the queue.
+// Waiting is a claim that the pre-send checks return to the queue.
 type Waiting struct {
 	ID, Token uuid.UUID
 	For       string // stored until the next claim, for Explain
@@ -159,7 +159,7 @@ var claimEnding = ending{
 }
 
 // Requeues the job and records its attempt in one statement. The caller's delay is added to the database's time. A job
-// that was cancelled in flight is due immediately, so thin the pre-send checks ends it.
+// that was cancelled in flight is due immediately, so that the pre-send checks end it.
 var retrySQL = register(`
 with back as (
     update @notification_queue q

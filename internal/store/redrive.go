@@ -33,7 +33,8 @@ func (c *RedriveCount) Add(other RedriveCount) {
 }
 
 // selectFinishedSQL selects what a redrive copies to the queue. A job stays with a provider that may have accepted it. Earlier
-// releases store no effect, so that applies to all their dead letters. chr(64) is routingSeparator, which would be expanded to the schema.
+// releases store no effect, so that applies to all their dead letters. chr(64) is routingSeparator, which would be expanded to
+// the schema.
 const selectFinishedSQL = `
     select o.id, o.tenant, o.redrive_count, o.first_attempt_at, o.last_error, o.error_code, o.provider,
            ` + hookSuffixesSQL + ` || coalesce((select chr(64) || '` + pinnedPrefix + `' || a.provider from @notification_attempts a

@@ -121,8 +121,8 @@ func shortHash(text string) uuid.UUID {
 	return uuid.UUID(sum[:16])
 }
 
-// tombstoneCipher turns a tombstone's plain hashes into keyed ones. Unlike a Pseudonym, that can be reversed with the secret, so a replay
-// can block a key that the backup does not have.
+// tombstoneCipher turns a tombstone's plain hashes into keyed ones. Unlike a Pseudonym, that can be reversed with the secret,
+// so a replay can block a key that the backup does not have.
 func (k *Secret) tombstoneCipher() cipher.Block {
 	key := sha256.Sum256(append([]byte("marks\x00"), k[:]...))
 	block, _ := aes.NewCipher(key[:]) // the size is valid

@@ -60,8 +60,8 @@ const planSettingsSQL = `set_config('enable_seqscan', 'off', true), set_config('
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', ` + planModeSQL + `, true)`
 
-// saveAndForceSettingsSQL ends a select list. It forces plans and formats in a caller's transaction, until restoreSettingsSQL. The caller's
-// values are kept on a stack, so the pair can be nested.
+// saveAndForceSettingsSQL ends a select list. It forces plans and formats in a caller's transaction, until restoreSettingsSQL.
+// The caller's values are kept on a stack, so the pair can be nested.
 const (
 	saveAndForceSettingsSQL = `num_nonnulls(` + planSettingsSQL + `, ` + formatSettingsSQL + `)
   from set_config('notifyq.kept', concat_ws('|', current_setting('enable_seqscan'), current_setting('enable_bitmapscan'),

@@ -1,8 +1,8 @@
 // Package resolve is the pre-send check for jobs that need the application's hooks: Resolve for a user, and Prepare for a
 // template.
 //
-// The pre-send checks must not wait for the application. The engine therefore calls Check.Resolve on a goroutine of its own, and the
-// checks only apply the result.
+// The pre-send checks must not wait for the application. The engine therefore calls Check.Resolve on a goroutine of its own,
+// and the checks only apply the result.
 package resolve
 
 import (
