@@ -355,7 +355,7 @@ func TestReplayLeavesExpiredItemsOutOfADigest(t *testing.T) {
 	lasting.ExpiresAt = time.Now().Add(24 * time.Hour)
 	first := a.queueMail("ann", "1", lasting)
 	stale := a.queueMail("ann", "2", item)
-	_ := a.queueMail("ann", "3", lasting)
+	a.queueMail("ann", "3", lasting)
 	require.NoError(t, notifyqtest.Advance(t.Context(), a.pool, a.db.Schema, 2*time.Hour))
 	restore := a.backUp()
 	require.Len(t, a.run(0), 1)
