@@ -156,7 +156,7 @@ update @redrives r
  where r.ended_at is null and r.recipient_keys && $1::text[] and ($2::text is null or r.tenant = $2)`)
 
 // Scans the failure index after an ID and returns the matching jobs. See listSQL for OFFSET 0.
-const findMatchingSQL = bulkSQL + `, page as materialized (
+const findMatchingTemplate = bulkSQL + `, page as materialized (
     select x.id from {walk} limit $7
 ), found as materialized (
     select page.id, f.error, f.error_code, f.may_be_delivered
@@ -170,6 +170,11 @@ const findMatchingSQL = bulkSQL + `, page as materialized (
 select (select count(*) from page), (select max(id::text)::uuid from page), coalesce(array_agg(f.id), '{}'), coalesce(array_agg(coalesce(f.error, '')), '{}'),
        coalesce(array_agg(coalesce(f.error_code, '')), '{}'), coalesce(array_agg(f.may_be_delivered), '{}')
   from found f`
+
+var (
+	findMatchingSQL         = register(findMatchingTemplate, "{walk}", endedAs(nil, "", "$1").after("x", "$6"))
+	findMatchingOfTenantSQL = register(findMatchingTemplate, "{walk}", endedAs(new("any"), "$2", "$1").after("x", "$6"))
+)
 
 // scanResult is the result of one scan: n entries up to last, and the matching jobs, oldest first.
 type scanResult struct {
@@ -186,9 +191,11 @@ func (s *Store) chosen(c *Choice, by time.Time, after uuid.UUID, limit int) (sql
 	if start := c.Created.start(); isOlder(after, start) {
 		after = start
 	}
-	w := endedAs(c.Tenant, "$2", "$1")
-	from := w.table + " x where " + w.newer("x", "$6") + " order by " + w.order("x")
-	return s.expand(findMatchingSQL, "{walk}", from),
+	st := findMatchingSQL
+	if c.Tenant != nil {
+		st = findMatchingOfTenantSQL
+	}
+	return s.sql(st),
 		append(c.scope(), pgUUID(after), limit, optional(c.Channel), optionalTime(c.Before), optionalTime(by), c.ErrorFilter != ErrorFilter{}, ErrorLength)
 }
 

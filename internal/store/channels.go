@@ -146,12 +146,17 @@ func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withRepor
 }
 
 // No index covers the channels of all jobs, so this samples the latest jobs.
-const channelsSQL = `
+const channelsTemplate = `
 (select x.channel from {latest} limit $1)
 union all
 (select n.channel from @notifications n order by n.id desc limit $1)
 union all
 select c.channel from @channel_states c`
+
+var (
+	channelsSQL         = register(channelsTemplate, "{latest}", jobsOf(nil, "").latest("x"))
+	channelsOfTenantSQL = register(channelsTemplate, "{latest}", jobsOf(new("any"), "$2").latest("x"))
+)
 
 // Channels returns the channels of the latest jobs, both the tenant's and overall, and channels that were ever paused
 // or had an open circuit. The tenant may have old jobs in a channel that only other tenants use now.
@@ -168,11 +173,10 @@ func (s *Store) Channels(ctx context.Context, pool *pgxpool.Pool, tenant *string
 }
 
 func (s *Store) channels(tenant *string) (sql string, args []any) {
-	sql, args = s.expand(channelsSQL, "{latest}", jobsOf(tenant, "$2").latest("x")), []any{readCap}
 	if hasName(tenant) {
-		args = append(args, tenant)
+		return s.sql(channelsOfTenantSQL), []any{readCap, tenant}
 	}
-	return sql, args
+	return s.sql(channelsSQL), []any{readCap}
 }
 
 var operationSQL = register(`

@@ -324,7 +324,7 @@ const supersededSQL = `(n.fallback_for is null and n.fallback_state is not disti
 const retryingSQL = `q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)`
 
 // A recipient that is not allowed says nothing about the channel.
-var resultsSQL = `
+var resultsTemplate = `
 select n.channel, count(*) filter (where o.status = {sent}),
        count(*) filter (where ` + retryingSQL + `),
        count(*) filter (where o.status in ({failed}, {dead_lettered})),
@@ -341,6 +341,11 @@ select n.channel, count(*) filter (where o.status = {sent}),
    and o.reason is distinct from '` + ReasonNotAllowed + `'
  where $1::text is null or n.tenant = $1
  group by n.channel`
+
+var (
+	resultsSQL         = register(resultsTemplate, "{latest}", jobsOf(nil, "").latest("x"))
+	resultsOfTenantSQL = register(resultsTemplate, "{latest}", jobsOf(new("any"), "$1").latest("x"))
+)
 
 // Results samples the latest jobs, ignoring jobs that finished before the window.
 func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string, window time.Duration) (all []Results, err error) {
@@ -359,13 +364,16 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 }
 
 func (s *Store) resultsText(tenant *string) string {
-	return s.expand(resultsSQL, "{latest}", jobsOf(tenant, "$1").latest("x"))
+	if hasName(tenant) {
+		return s.sql(resultsOfTenantSQL)
+	}
+	return s.sql(resultsSQL)
 }
 
 // providersSample is how many calls show which providers a tenant uses.
 const providersSample = 5
 
-const tenantProvidersSQL = `
+const tenantProvidersTemplate = `
 select j.provider
   from (select x.id, x.tenant, x.channel from {latest} limit $3) x
  cross join lateral (select o.provider from @notification_outcomes o where o.id = x.id
@@ -373,6 +381,11 @@ select j.provider
                      select q.provider from @notification_queue q where q.id = x.id limit 1) j
  where x.tenant = $1 and x.channel = $2 and j.provider <> ''
  limit $4`
+
+var (
+	tenantProvidersSQL      = register(tenantProvidersTemplate, "{latest}", jobsOf(new("any"), "$1").latest("x"))
+	emptyTenantProvidersSQL = register(tenantProvidersTemplate, "{latest}", jobsOf(nil, "").latest("x"))
+)
 
 // TenantProviders returns the providers that were called for a tenant's latest jobs on a channel, with repeats. It examines
 // up to AheadCap jobs. The result is empty if the channel has no route.
@@ -387,7 +400,10 @@ func (s *Store) TenantProviders(ctx context.Context, pool *pgxpool.Pool, tenant,
 }
 
 func (s *Store) tenantProvidersText(tenant string) string {
-	return s.expand(tenantProvidersSQL, "{latest}", jobsOf(&tenant, "$1").latest("x"))
+	if hasName(&tenant) {
+		return s.sql(tenantProvidersSQL)
+	}
+	return s.sql(emptyTenantProvidersSQL)
 }
 
 var requestEventsOverdueSQL = register(`select ` + requestEventsOnSQL + ` and ` + requestsOverdueSQL)

@@ -32,7 +32,7 @@ type FailureRow struct {
 	NotAllowed      bool // it has ReasonNotAllowed
 }
 
-const latestFailuresSQL = `
+const latestFailuresTemplate = `
 select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
        o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and ` + canRequeueSQL + `,
        ` + irrelevantFailureSQL + ` or ` + supersededSQL + `, num_nonnulls(n.fallback_id, n.fallback_for) > 0,
@@ -40,6 +40,11 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
        o.reason is not distinct from 'not_allowed'
   from (select x.* from {latest} limit $3) o
   join @notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)`
+
+var (
+	latestFailuresSQL         = register(latestFailuresTemplate, "{latest}", endedAs(nil, "", "$2").latest("x"))
+	latestFailuresOfTenantSQL = register(latestFailuresTemplate, "{latest}", endedAs(new("any"), "$1", "$2").latest("x"))
+)
 
 // LatestFailures returns up to limit jobs with the highest IDs in the given statuses. A nil tenant means all tenants.
 // It returns fewer if statement_timeout is too short.
@@ -70,5 +75,9 @@ func (s *Store) LatestFailures(ctx context.Context, pool *pgxpool.Pool, tenant *
 }
 
 func (s *Store) latestFailures(tenant *string, status int16, limit int) (sql string, args []any) {
-	return s.expand(latestFailuresSQL, "{latest}", endedAs(tenant, "$1", "$2").latest("x")), []any{tenant, status, limit, ErrorLength}
+	st := latestFailuresSQL
+	if tenant != nil {
+		st = latestFailuresOfTenantSQL
+	}
+	return s.sql(st), []any{tenant, status, limit, ErrorLength}
 }

@@ -69,6 +69,11 @@ func (w indexScan) latest(x string) string {
 	return w.table + " " + x + " where " + w.older(x, lastID) + " order by " + w.newestFirst(x)
 }
 
+// after returns the SQL to scan from id to the newest entry.
+func (w indexScan) after(x, id string) string {
+	return w.table + " " + x + " where " + w.newer(x, id) + " order by " + w.order(x)
+}
+
 func prefixed(by string, columns []string) []string {
 	out := make([]string, 0, len(columns)+1)
 	for _, c := range columns {

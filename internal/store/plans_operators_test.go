@@ -87,10 +87,11 @@ func (p *planTables) tenantPlans(tenant *string) map[string]planned {
 	}
 	e := Erasure{Of: RecipientKey{Key: "u1000"}, Tenant: tenant}
 	bulk := Bulk{Status: StatusDeadLettered, Tenant: tenant, Every: time.Second}
-	found, foundArgs := p.store.bulk(findRedrivableSQL, &bulk, redriveScan{indexScan: endedAs(tenant, "$2", "$1")}, uuid.Nil, planBatch)
+	byStatus, byKey := bulk.byStatus(), bulk.byKey("u1000")
+	found, foundArgs := p.store.sql(byStatus.find), bulk.scanArgs(byStatus, uuid.Nil, planBatch)
 	bulk.RecipientKeys = []RecipientKey{{Key: "u1000"}}
-	foundTo, foundToArgs := p.store.bulk(findRedrivableSQL, &bulk, redriveScan{jobsTo(tenant, "$2", "$8"), "u1000"}, uuid.Nil, planBatch)
-	length, lengthArgs := p.store.bulk(lengthSQL, &bulk, redriveScan{jobsTo(tenant, "$2", "$8"), "u1000"}, uuid.Nil, planBatch)
+	foundTo, foundToArgs := p.store.sql(byKey.find), bulk.scanArgs(byKey, uuid.Nil, planBatch)
+	length, lengthArgs := p.store.sql(byKey.length), bulk.scanArgs(byKey, uuid.Nil, planBatch)
 	forms, formArgs := p.store.forms(tenant, []string{"u1000"}, address.Dropped(), true, 1000)
 	channels, channelArgs := p.store.channels(tenant)
 	plans := map[string]planned{

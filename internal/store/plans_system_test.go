@@ -84,7 +84,7 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 		"lag":              {sql: p.store.sql(deliveryLagSQL), reads: []string{due}},
 		"unreadable":       {sql: p.store.sql(unreadableEndpointsSQL), args: []any{"1"}, reads: []string{"webhook_deliveries_unreadable", byName, byID}, sorts: 1},
 		"retry unreadable": {sql: p.store.sql(retryUnreadableSQL), args: []any{""}, reads: []string{"webhook_deliveries_unreadable", key}},
-		"forms":            {sql: p.store.eventForms("@webhook_deliveries"), args: forms, reads: []string{"webhook_deliveries_recipient"}},
+		"forms":            {sql: p.store.sql(deliveryFormsSQL), args: forms, reads: []string{"webhook_deliveries_recipient"}},
 		"one":              {sql: p.store.sql(loggedDeliverySQL), args: []any{endpoint, []int32{0, 2}, start, time.Now(), id, id}, reads: []string{key}},
 		"replay":           {sql: p.store.sql(replayDeliveriesSQL), args: []any{ids}, reads: []string{key}},
 		"delete":           {sql: p.store.sql(deleteDeliveriesSQL), args: []any{"none"}, reads: []string{log, key}},

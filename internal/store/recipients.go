@@ -33,7 +33,7 @@ const hashSQL = `hashtextextended(case when strpos(h.address, chr(64)) > 0 then 
 // step limit guards against thousands of keys made only of dropped characters, all of which match.
 //
 // A custom key function may fold case, which older keys did not. Each letter is then tried in both cases.
-const formsSQL = `
+const formsTemplate = `
 with recursive spelled (part, rest, other) as (
     select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
     union all
@@ -60,6 +60,29 @@ select s.part, found.recipient
       order by {order}
       limit 1) found
  where s.rest = ''`
+
+var (
+	formsSQL         = register(formsTemplate, "{of_tenant}", "", "{found_in}", "", "{order}", "n.recipient_key")
+	formsOfTenantSQL = register(formsTemplate,
+		"{of_tenant}", " and n.tenant = any(array[$5::text]) and n.tenant <> ''", "{found_in}", "", "{order}", "n.tenant, n.recipient_key")
+
+	addressFormsSQL = registerAddressForms("")
+	// Only the last lookup has the tenant. In the range of a prefix, it could pass over most of the index.
+	addressFormsOfTenantSQL = registerAddressForms(" and n.tenant = $5::text")
+
+	eventFormsSQL    = registerEventForms("@outbox_events")
+	deliveryFormsSQL = registerEventForms("@webhook_deliveries")
+)
+
+func registerAddressForms(foundIn string) statement {
+	return register(formsTemplate, "n.recipient_key", "n.address", "select n.recipient from", "select n.recipient_key as recipient from",
+		"@notifications", addressedJobsSQL, "{of_tenant}", "", "{found_in}", foundIn, "{order}", "n.address")
+}
+
+func registerEventForms(table string) statement {
+	return register(formsTemplate, "select n.recipient from", "select n.recipient_key as recipient from",
+		"@notifications", table, "{of_tenant}", "", "{found_in}", "", "{order}", "n.recipient_key")
+}
 
 // Form is a stored recipient key with one of its recipients.
 type Form struct {
@@ -108,14 +131,11 @@ func (s *Store) AddressForms(
 	return forms, err
 }
 
-// Only the last lookup has the tenant. In the range of a prefix, it could pass over most of the index.
 func (s *Store) addressForms(tenant *string) string {
-	foundIn := ""
 	if tenant != nil {
-		foundIn = " and n.tenant = $5::text"
+		return s.sql(addressFormsOfTenantSQL)
 	}
-	return s.expand(formsSQL, "@notifications", addressedJobsSQL, "n.recipient_key", "n.address",
-		"select n.recipient from ", "select n.recipient_key as recipient from ", "{of_tenant}", "", "{found_in}", foundIn, "{order}", "n.address")
+	return s.sql(addressFormsSQL)
 }
 
 // EventForms is Forms for the keys that events and webhook deliveries have copied, which can outlive their jobs. It covers
@@ -123,8 +143,8 @@ func (s *Store) addressForms(tenant *string) string {
 func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dropped []string) (forms []Form, err error) {
 	_, args := s.forms(nil, letters, dropped, true, 0)
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		for _, table := range []string{"@outbox_events", "@webhook_deliveries"} {
-			each(b, s.eventForms(table), args, func(row pgx.CollectableRow) error {
+		for _, st := range []statement{eventFormsSQL, deliveryFormsSQL} {
+			each(b, s.sql(st), args, func(row pgx.CollectableRow) error {
 				form, err := scanForm(row)
 				forms = append(forms, form)
 				return err
@@ -132,11 +152,6 @@ func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dro
 		}
 	})
 	return forms, err
-}
-
-func (s *Store) eventForms(table string) string {
-	return s.expand(formsSQL, "@notifications", table, "select n.recipient from", "select n.recipient_key as recipient from",
-		"{of_tenant}", "", "{found_in}", "", "{order}", "n.recipient_key")
 }
 
 func (s *Store) forms(tenant *string, letters, dropped []string, anyCase bool, steps int) (sql string, args []any) {
@@ -149,10 +164,9 @@ func (s *Store) forms(tenant *string, letters, dropped []string, anyCase bool, s
 	}
 	args = []any{letters, dropped, pgtype.Int8{Int64: int64(steps), Valid: steps > 0}, others}
 	if !hasName(tenant) {
-		return s.expand(formsSQL, "{of_tenant}", "", "{found_in}", "", "{order}", "n.recipient_key"), args
+		return s.sql(formsSQL), args
 	}
-	const ofTenant = " and n.tenant = any(array[$5::text]) and n.tenant <> ''"
-	return s.expand(formsSQL, "{of_tenant}", ofTenant, "{found_in}", "", "{order}", "n.tenant, n.recipient_key"), append(args, tenant)
+	return s.sql(formsOfTenantSQL), append(args, tenant)
 }
 
 var namedFormsSQL = register(`

@@ -103,7 +103,7 @@ const bulkSQL = `
 with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)`
 
 // One batch of search: scans index entries and returns the redrivable jobs. See listSQL for OFFSET 0.
-const findRedrivableSQL = bulkSQL + `, page as materialized (
+const findRedrivableTemplate = bulkSQL + `, page as materialized (
     select x.id from {walk} limit $7
 )
 select (select count(*) from page), (select max(id::text)::uuid from page),
@@ -113,7 +113,7 @@ select (select count(*) from page), (select max(id::text)::uuid from page),
                                    where o.id = page.id and` + redrivableSQL + ` offset 0) found
               order by page.id)`
 
-const lengthSQL = bulkSQL + `
+const lengthTemplate = bulkSQL + `
 select count(*) from (select from {walk} limit $7) t`
 
 // SKIP LOCKED and a recheck of the locked row stop concurrent calls from redriving a job twice. A rate-limited call
@@ -161,19 +161,49 @@ func (b *Bulk) scope() []any {
 
 // redriveScan is an index scan for redrive candidates, either by status or by one recipient key.
 type redriveScan struct {
-	indexScan
-	key string
+	find, length statement
+	key          string
+}
+
+func registerRedriveScan(w indexScan) redriveScan {
+	return redriveScan{
+		find:   register(findRedrivableTemplate, "{walk}", w.after("x", "$6")),
+		length: register(lengthTemplate, "{walk}", w.after("x", "$6")),
+	}
+}
+
+var (
+	redriveByStatus       = registerRedriveScan(endedAs(nil, "", "$1"))
+	redriveTenantByStatus = registerRedriveScan(endedAs(new("any"), "$2", "$1"))
+	redriveByKey          = registerRedriveScan(jobsTo(nil, "", "$8"))
+	redriveTenantByKey    = registerRedriveScan(jobsTo(new("any"), "$2", "$8"))
+)
+
+func (b *Bulk) byStatus() redriveScan {
+	if b.Tenant != nil {
+		return redriveTenantByStatus
+	}
+	return redriveByStatus
+}
+
+func (b *Bulk) byKey(key string) redriveScan {
+	w := redriveByKey
+	if hasName(b.Tenant) {
+		w = redriveTenantByKey
+	}
+	w.key = key
+	return w
 }
 
 // redriveScans picks the shorter scan, because either the recipient's jobs or the failed jobs can be far more numerous.
 func (s *Store) redriveScans(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk) ([]redriveScan, error) {
-	ended := []redriveScan{{indexScan: endedAs(bulk.Tenant, "$2", "$1")}}
+	ended := []redriveScan{bulk.byStatus()}
 	if bulk.RecipientKeys == nil {
 		return ended, nil
 	}
 	own := make([]redriveScan, len(bulk.RecipientKeys))
 	for i, k := range bulk.RecipientKeys {
-		own[i] = redriveScan{jobsTo(bulk.Tenant, "$2", "$8"), k.Key}
+		own[i] = bulk.byKey(k.Key)
 	}
 	for most := searchBatch; most <= remainingCap; most *= 10 {
 		for _, scans := range [][]redriveScan{own, ended} {
@@ -190,9 +220,8 @@ func (s *Store) redriveScans(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk
 func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scans []redriveScan, most int) (total int, err error) {
 	for _, w := range scans {
 		var n int
-		sql, args := s.bulk(lengthSQL, bulk, w, uuid.Nil, most)
 		err = poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
+			b.Queue(s.sql(w.length), bulk.scanArgs(w, uuid.Nil, most)...).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
 		})
 		if TookTooLong(err) { // treat a timeout as a long scan
 			return most, nil
@@ -204,10 +233,9 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scan
 	return total, nil
 }
 
-// bulk returns the SQL and arguments to scan up to limit entries of w after an ID.
-func (s *Store) bulk(sql string, b *Bulk, w redriveScan, after uuid.UUID, limit int) (text string, args []any) {
-	from := w.table + " x where " + w.newer("x", "$6") + " order by " + w.order("x")
-	return s.expand(sql, "{walk}", from), append(b.scope(), pgUUID(after), limit, w.key)
+// scanArgs returns the arguments to scan up to limit entries of w after an ID.
+func (b *Bulk) scanArgs(w redriveScan, after uuid.UUID, limit int) []any {
+	return append(b.scope(), pgUUID(after), limit, w.key)
 }
 
 // Redrivable returns up to limit matching jobs after an ID, oldest first. A short result means that there are no more.
@@ -218,7 +246,7 @@ func (s *Store) Redrivable(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, 
 	}
 	for _, w := range scans {
 		own, err := search(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
-			return s.bulk(findRedrivableSQL, bulk, w, after, entries)
+			return s.sql(w.find), bulk.scanArgs(w, after, entries)
 		})
 		if err != nil {
 			return nil, err

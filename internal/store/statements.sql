@@ -148,6 +148,12 @@ on conflict (minute, channel, outcome, worker) do update
    set count = m.count + excluded.count, late_total = m.late_total + excluded.late_total,
        late_most = greatest(m.late_most, excluded.late_most);
 
+-- name: store.addOverdueRowSQL
+with mark as materialized (
+    select 'request_events overdue ' || floor(extract(epoch from statement_timestamp()) / 60)::bigint as name where exists (select from "notifyq".worker_options w where w.name = 'request_events')
+)
+insert into "notifyq".worker_options (name) select name from mark on conflict do nothing;
+
 -- name: store.addRejectionSQL
 insert into "notifyq".report_rejections as r (tenant, provider, since, last_at) values ($1, $2, statement_timestamp(), statement_timestamp())
 on conflict (tenant, provider) do update set last_at = excluded.last_at where excluded.last_at - r.last_at >= interval '1 minute';
@@ -171,6 +177,66 @@ on conflict (id) do update
  where s.expires_at < coalesce(excluded.expires_at, 'infinity')
     or s.reason = 'complaint' and not arraycontained(string_to_array(excluded.job_category, ' '), string_to_array(coalesce(s.job_category, ''), ' '))
 returning s.id, s.created_at, s.expires_at;
+
+-- name: store.addressFormsOfTenantSQL
+with recursive spelled (part, rest, other) as (
+    select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
+    union all
+    select s.part || next.letter, next.rest, next.other
+      from spelled s
+     cross join lateral (
+         select left(s.rest, 1), substr(s.rest, 2), substr(s.other, 2) where s.rest <> ''
+         union all
+         select left(s.other, 1), substr(s.rest, 2), substr(s.other, 2) where left(s.other, 1) <> left(s.rest, 1)
+         union all
+         select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
+     cross join lateral (
+         select from (select n.*, (case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
+                          else n.recipient end collate "C") as address from "notifyq".notifications n where n.recipient <> n.recipient_key) n
+          where n.address >= s.part || next.letter and n.address < s.part || next.letter || chr(1114111)
+            and n.address <> ''
+          order by n.address
+          limit 1) begins
+)
+select s.part, found.recipient
+  from (select * from spelled limit $3) s
+ cross join lateral (
+     select n.recipient_key as recipient from (select n.*, (case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
+                          else n.recipient end collate "C") as address from "notifyq".notifications n where n.recipient <> n.recipient_key) n
+      where n.address >= s.part and n.address <= s.part and n.address <> '' and n.tenant = $5::text
+      order by n.address
+      limit 1) found
+ where s.rest = '';
+
+-- name: store.addressFormsSQL
+with recursive spelled (part, rest, other) as (
+    select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
+    union all
+    select s.part || next.letter, next.rest, next.other
+      from spelled s
+     cross join lateral (
+         select left(s.rest, 1), substr(s.rest, 2), substr(s.other, 2) where s.rest <> ''
+         union all
+         select left(s.other, 1), substr(s.rest, 2), substr(s.other, 2) where left(s.other, 1) <> left(s.rest, 1)
+         union all
+         select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
+     cross join lateral (
+         select from (select n.*, (case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
+                          else n.recipient end collate "C") as address from "notifyq".notifications n where n.recipient <> n.recipient_key) n
+          where n.address >= s.part || next.letter and n.address < s.part || next.letter || chr(1114111)
+            and n.address <> ''
+          order by n.address
+          limit 1) begins
+)
+select s.part, found.recipient
+  from (select * from spelled limit $3) s
+ cross join lateral (
+     select n.recipient_key as recipient from (select n.*, (case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
+                          else n.recipient end collate "C") as address from "notifyq".notifications n where n.recipient <> n.recipient_key) n
+      where n.address >= s.part and n.address <= s.part and n.address <> ''
+      order by n.address
+      limit 1) found
+ where s.rest = '';
 
 -- name: store.addressOwnersSQL
 select k.tenant, k.ref, k.channel, k.canonical, case when o.since is not null then greatest(k.removed_at, o.since) end
@@ -370,6 +436,16 @@ select set_config('statement_timeout', '0', true), set_config('synchronous_commi
 
 -- name: store.asyncPrelude.since17
 select set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true), set_config('transaction_timeout', '0', true);
+
+-- name: store.asyncWritePrelude.before17
+select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true);
+
+-- name: store.asyncWritePrelude.since17
+select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true), set_config('transaction_timeout', '0', true);
 
 -- name: store.attemptsSQL
 select a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker,
@@ -913,15 +989,15 @@ select n.channel, pause.paused_at, coalesce(nullif(pause.channel, n.channel), ''
  order by n.channel
  limit 1000;
 
--- name: store.channelsSQL[all]
-(select x.channel from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $1)
+-- name: store.channelsOfTenantSQL
+(select x.channel from "notifyq".notifications x where (x.tenant, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $2 and x.tenant <> '' order by x.tenant desc, x.id desc limit $1)
 union all
 (select n.channel from "notifyq".notifications n order by n.id desc limit $1)
 union all
 select c.channel from "notifyq".channel_states c;
 
--- name: store.channelsSQL[tenant]
-(select x.channel from "notifyq".notifications x where (x.tenant, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $2 and x.tenant <> '' order by x.tenant desc, x.id desc limit $1)
+-- name: store.channelsSQL
+(select x.channel from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $1)
 union all
 (select n.channel from "notifyq".notifications n order by n.id desc limit $1)
 union all
@@ -1124,308 +1200,6 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
           coalesce(e.reason, '');
 
--- name: store.claimFlowsByIDSQL
-with due as materialized (
-    select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
-      from (select l.channel, l.cap, l.number
-              from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
-             where not exists (select from "notifyq".channel_states c where c.channel between split_part(l.channel, '.', 1) and l.channel and starts_with(l.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
-            offset 0) l
-     cross join lateral (
-         select p.priority, d.next_attempt_at, d.id, d.location, p.tenant is null as whole
-           from (select p.*, coalesce(m.next_attempt_at, p.low_at) as from_at, coalesce(m.id, p.low_id) as from_id
-                   from unnest($3::int[], $4::smallint[], $5::timestamptz[], $6::uuid[], $7::int[], $11::timestamptz[], $12::text[], $13::text[])
-                        as p(lane, priority, low_at, low_id, cap, low_since, tenant, subqueue)
-                   left join lateral (
-                       select m.next_attempt_at, m.id
-                         from "notifyq".claim_marks m
-                        where p.tenant is null and p.low_at > '-infinity' and m.channel = l.channel and m.priority = p.priority
-                          and m.marked_at >= greatest(p.low_since, statement_timestamp() - interval '1 second')
-                          and m.marked_at <= statement_timestamp()
-                        order by m.marked_at desc
-                        limit 1) m on true
-                  where p.lane = l.number
-                 offset 0) p
-          cross join lateral (select * from (
-              select q.next_attempt_at, q.id, null as location from "notifyq".notification_queue q where p.tenant is null and q.status = 0 and q.channel = l.channel and q.priority = p.priority
-                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
-                 and q.attempt_count < q.max_attempts
-                 and (q.expires_at is null or q.expires_at > statement_timestamp())
-               order by q.next_attempt_at, q.id
-               limit p.cap
-                 for update skip locked) w union all select * from (
-              select q.next_attempt_at, q.id, null as location from "notifyq".notification_queue q where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (l.channel || chr(p.priority) || p.tenant || chr(1) || p.subqueue)
-                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
-                 and q.attempt_count < q.max_attempts
-                 and (q.expires_at is null or q.expires_at > statement_timestamp())
-               order by q.next_attempt_at, q.id
-               limit p.cap
-                 for update skip locked) f) d
-          limit l.cap) d
-), marked as (
-    insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id)
-    select d.channel, d.priority, d.next_attempt_at, d.id
-      from unnest($1::text[], $2::int[]) as l(channel, cap)
-     cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
-     where d.whole
-)
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
-    + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
-                 where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
-    + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
-    + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
-    , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
-                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
-                      select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
-                                               when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
-                        from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
-                      where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
-
--- name: store.claimFlowsByIDSQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), due as materialized (
-    select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
-      from (select l.channel, l.cap, l.number
-              from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
-             where not exists (select from "notifyq".channel_states c where c.channel between split_part(l.channel, '.', 1) and l.channel and starts_with(l.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
-            offset 0) l
-     cross join lateral (
-         select p.priority, d.next_attempt_at, d.id, d.location, p.tenant is null as whole
-           from (select p.*, coalesce(m.next_attempt_at, p.low_at) as from_at, coalesce(m.id, p.low_id) as from_id
-                   from unnest($3::int[], $4::smallint[], $5::timestamptz[], $6::uuid[], $7::int[], $11::timestamptz[], $12::text[], $13::text[])
-                        as p(lane, priority, low_at, low_id, cap, low_since, tenant, subqueue)
-                   left join lateral (
-                       select m.next_attempt_at, m.id
-                         from "notifyq".claim_marks m
-                        where p.tenant is null and p.low_at > '-infinity' and m.channel = l.channel and m.priority = p.priority
-                          and m.marked_at >= greatest(p.low_since, (select now from shared_clock) - interval '1 second')
-                          and m.marked_at <= (select now from shared_clock)
-                        order by m.marked_at desc
-                        limit 1) m on true
-                  where p.lane = l.number
-                 offset 0) p
-          cross join lateral (select * from (
-              select q.next_attempt_at, q.id, null as location from "notifyq".notification_queue q where p.tenant is null and q.status = 0 and q.channel = l.channel and q.priority = p.priority
-                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= (select now from shared_clock)
-                 and q.attempt_count < q.max_attempts
-                 and (q.expires_at is null or q.expires_at > (select now from shared_clock))
-               order by q.next_attempt_at, q.id
-               limit p.cap
-                 for update skip locked) w union all select * from (
-              select q.next_attempt_at, q.id, null as location from "notifyq".notification_queue q where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (l.channel || chr(p.priority) || p.tenant || chr(1) || p.subqueue)
-                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= (select now from shared_clock)
-                 and q.attempt_count < q.max_attempts
-                 and (q.expires_at is null or q.expires_at > (select now from shared_clock))
-               order by q.next_attempt_at, q.id
-               limit p.cap
-                 for update skip locked) f) d
-          limit l.cap) d
-), marked_rows (channel, priority, next_attempt_at, id, marked_at) as materialized (
-    select *, (select now from shared_clock) from (select d.channel, d.priority, d.next_attempt_at, d.id
-      from unnest($1::text[], $2::int[]) as l(channel, cap)
-     cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
-     where d.whole
-) r (channel, priority, next_attempt_at, id)
-), marked as (
-    insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id, marked_at)
-    select * from marked_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
-    + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
-                 where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
-    + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
-    + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
-    , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
-                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
-                      select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
-                                               when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
-                        from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
-                      where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
-
--- name: store.claimFlowsSQL
-with due as materialized (
-    select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
-      from (select l.channel, l.cap, l.number
-              from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
-             where not exists (select from "notifyq".channel_states c where c.channel between split_part(l.channel, '.', 1) and l.channel and starts_with(l.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
-            offset 0) l
-     cross join lateral (
-         select p.priority, d.next_attempt_at, d.id, d.location, p.tenant is null as whole
-           from (select p.*, coalesce(m.next_attempt_at, p.low_at) as from_at, coalesce(m.id, p.low_id) as from_id
-                   from unnest($3::int[], $4::smallint[], $5::timestamptz[], $6::uuid[], $7::int[], $11::timestamptz[], $12::text[], $13::text[])
-                        as p(lane, priority, low_at, low_id, cap, low_since, tenant, subqueue)
-                   left join lateral (
-                       select m.next_attempt_at, m.id
-                         from "notifyq".claim_marks m
-                        where p.tenant is null and p.low_at > '-infinity' and m.channel = l.channel and m.priority = p.priority
-                          and m.marked_at >= greatest(p.low_since, statement_timestamp() - interval '1 second')
-                          and m.marked_at <= statement_timestamp()
-                        order by m.marked_at desc
-                        limit 1) m on true
-                  where p.lane = l.number
-                 offset 0) p
-          cross join lateral (select * from (
-              select q.next_attempt_at, q.id, q.ctid as location from "notifyq".notification_queue q where p.tenant is null and q.status = 0 and q.channel = l.channel and q.priority = p.priority
-                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
-                 and q.attempt_count < q.max_attempts
-                 and (q.expires_at is null or q.expires_at > statement_timestamp())
-               order by q.next_attempt_at, q.id
-               limit p.cap
-                 for update skip locked) w union all select * from (
-              select q.next_attempt_at, q.id, q.ctid as location from "notifyq".notification_queue q where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (l.channel || chr(p.priority) || p.tenant || chr(1) || p.subqueue)
-                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
-                 and q.attempt_count < q.max_attempts
-                 and (q.expires_at is null or q.expires_at > statement_timestamp())
-               order by q.next_attempt_at, q.id
-               limit p.cap
-                 for update skip locked) f) d
-          limit l.cap) d
-), marked as (
-    insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id)
-    select d.channel, d.priority, d.next_attempt_at, d.id
-      from unnest($1::text[], $2::int[]) as l(channel, cap)
-     cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
-     where d.whole
-)
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
-    + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
-                 where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
-    + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
-    + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
-    , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
-                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
-                      select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
-                                               when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
-                        from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
-                      where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
-
--- name: store.claimFlowsSQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), due as materialized (
-    select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
-      from (select l.channel, l.cap, l.number
-              from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
-             where not exists (select from "notifyq".channel_states c where c.channel between split_part(l.channel, '.', 1) and l.channel and starts_with(l.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
-            offset 0) l
-     cross join lateral (
-         select p.priority, d.next_attempt_at, d.id, d.location, p.tenant is null as whole
-           from (select p.*, coalesce(m.next_attempt_at, p.low_at) as from_at, coalesce(m.id, p.low_id) as from_id
-                   from unnest($3::int[], $4::smallint[], $5::timestamptz[], $6::uuid[], $7::int[], $11::timestamptz[], $12::text[], $13::text[])
-                        as p(lane, priority, low_at, low_id, cap, low_since, tenant, subqueue)
-                   left join lateral (
-                       select m.next_attempt_at, m.id
-                         from "notifyq".claim_marks m
-                        where p.tenant is null and p.low_at > '-infinity' and m.channel = l.channel and m.priority = p.priority
-                          and m.marked_at >= greatest(p.low_since, (select now from shared_clock) - interval '1 second')
-                          and m.marked_at <= (select now from shared_clock)
-                        order by m.marked_at desc
-                        limit 1) m on true
-                  where p.lane = l.number
-                 offset 0) p
-          cross join lateral (select * from (
-              select q.next_attempt_at, q.id, q.ctid as location from "notifyq".notification_queue q where p.tenant is null and q.status = 0 and q.channel = l.channel and q.priority = p.priority
-                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= (select now from shared_clock)
-                 and q.attempt_count < q.max_attempts
-                 and (q.expires_at is null or q.expires_at > (select now from shared_clock))
-               order by q.next_attempt_at, q.id
-               limit p.cap
-                 for update skip locked) w union all select * from (
-              select q.next_attempt_at, q.id, q.ctid as location from "notifyq".notification_queue q where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (l.channel || chr(p.priority) || p.tenant || chr(1) || p.subqueue)
-                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= (select now from shared_clock)
-                 and q.attempt_count < q.max_attempts
-                 and (q.expires_at is null or q.expires_at > (select now from shared_clock))
-               order by q.next_attempt_at, q.id
-               limit p.cap
-                 for update skip locked) f) d
-          limit l.cap) d
-), marked_rows (channel, priority, next_attempt_at, id, marked_at) as materialized (
-    select *, (select now from shared_clock) from (select d.channel, d.priority, d.next_attempt_at, d.id
-      from unnest($1::text[], $2::int[]) as l(channel, cap)
-     cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
-     where d.whole
-) r (channel, priority, next_attempt_at, id)
-), marked as (
-    insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id, marked_at)
-    select * from marked_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-update "notifyq".notification_queue q
-   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
-       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
-       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
-       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
-       first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
-  from "notifyq".notifications n
- where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
-returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
-          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
-          q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
-          case when n.user_id is not null then n.idempotency_key end,
-          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
-    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
-    + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
-                 where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
-    + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
-    + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
-    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
-               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
-    , 0)) as rules,
-          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
-                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
-                      select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
-                                               when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
-                        from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
-                      where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
-                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
-
 -- name: store.claimLocksSQL
 select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
        count(pg_advisory_xact_lock(k)), set_config('statement_timeout', '0', true)
@@ -1465,6 +1239,308 @@ returning e.id, e.job_id, e.status, e.attempt_count, e.topic, e.key, e.body, e.c
           coalesce(f.tenant, e.tenant, ''), coalesce(f.channel, e.channel, ''), coalesce(f.idempotency_key, e.idempotency_key, ''),
           coalesce(f.group_name, e.group_name, ''), coalesce(f.category, e.category, ''), coalesce(f.user_id, e.user_id, ''),
           coalesce(e.reason, '');
+
+-- name: store.claimPartitionsByIDSQL
+with due as materialized (
+    select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
+      from (select l.channel, l.cap, l.number
+              from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
+             where not exists (select from "notifyq".channel_states c where c.channel between split_part(l.channel, '.', 1) and l.channel and starts_with(l.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
+            offset 0) l
+     cross join lateral (
+         select p.priority, d.next_attempt_at, d.id, d.location, p.tenant is null as whole
+           from (select p.*, coalesce(m.next_attempt_at, p.low_at) as from_at, coalesce(m.id, p.low_id) as from_id
+                   from unnest($3::int[], $4::smallint[], $5::timestamptz[], $6::uuid[], $7::int[], $11::timestamptz[], $12::text[], $13::text[])
+                        as p(lane, priority, low_at, low_id, cap, low_since, tenant, subqueue)
+                   left join lateral (
+                       select m.next_attempt_at, m.id
+                         from "notifyq".claim_marks m
+                        where p.tenant is null and p.low_at > '-infinity' and m.channel = l.channel and m.priority = p.priority
+                          and m.marked_at >= greatest(p.low_since, statement_timestamp() - interval '1 second')
+                          and m.marked_at <= statement_timestamp()
+                        order by m.marked_at desc
+                        limit 1) m on true
+                  where p.lane = l.number
+                 offset 0) p
+          cross join lateral (select * from (
+              select q.next_attempt_at, q.id, null as location from "notifyq".notification_queue q where p.tenant is null and q.status = 0 and q.channel = l.channel and q.priority = p.priority
+                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
+                 and q.attempt_count < q.max_attempts
+                 and (q.expires_at is null or q.expires_at > statement_timestamp())
+               order by q.next_attempt_at, q.id
+               limit p.cap
+                 for update skip locked) w union all select * from (
+              select q.next_attempt_at, q.id, null as location from "notifyq".notification_queue q where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (l.channel || chr(p.priority) || p.tenant || chr(1) || p.subqueue)
+                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
+                 and q.attempt_count < q.max_attempts
+                 and (q.expires_at is null or q.expires_at > statement_timestamp())
+               order by q.next_attempt_at, q.id
+               limit p.cap
+                 for update skip locked) f) d
+          limit l.cap) d
+), marked as (
+    insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id)
+    select d.channel, d.priority, d.next_attempt_at, d.id
+      from unnest($1::text[], $2::int[]) as l(channel, cap)
+     cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
+     where d.whole
+)
+update "notifyq".notification_queue q
+   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+       first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+  from "notifyq".notifications n
+ where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+          q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
+          case when n.user_id is not null then n.idempotency_key end,
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
+                 where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
+    + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
+    + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
+    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+    , 0)) as rules,
+          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
+                      select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
+                                               when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
+                        from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
+                      where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+
+-- name: store.claimPartitionsByIDSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), due as materialized (
+    select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
+      from (select l.channel, l.cap, l.number
+              from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
+             where not exists (select from "notifyq".channel_states c where c.channel between split_part(l.channel, '.', 1) and l.channel and starts_with(l.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
+            offset 0) l
+     cross join lateral (
+         select p.priority, d.next_attempt_at, d.id, d.location, p.tenant is null as whole
+           from (select p.*, coalesce(m.next_attempt_at, p.low_at) as from_at, coalesce(m.id, p.low_id) as from_id
+                   from unnest($3::int[], $4::smallint[], $5::timestamptz[], $6::uuid[], $7::int[], $11::timestamptz[], $12::text[], $13::text[])
+                        as p(lane, priority, low_at, low_id, cap, low_since, tenant, subqueue)
+                   left join lateral (
+                       select m.next_attempt_at, m.id
+                         from "notifyq".claim_marks m
+                        where p.tenant is null and p.low_at > '-infinity' and m.channel = l.channel and m.priority = p.priority
+                          and m.marked_at >= greatest(p.low_since, (select now from shared_clock) - interval '1 second')
+                          and m.marked_at <= (select now from shared_clock)
+                        order by m.marked_at desc
+                        limit 1) m on true
+                  where p.lane = l.number
+                 offset 0) p
+          cross join lateral (select * from (
+              select q.next_attempt_at, q.id, null as location from "notifyq".notification_queue q where p.tenant is null and q.status = 0 and q.channel = l.channel and q.priority = p.priority
+                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= (select now from shared_clock)
+                 and q.attempt_count < q.max_attempts
+                 and (q.expires_at is null or q.expires_at > (select now from shared_clock))
+               order by q.next_attempt_at, q.id
+               limit p.cap
+                 for update skip locked) w union all select * from (
+              select q.next_attempt_at, q.id, null as location from "notifyq".notification_queue q where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (l.channel || chr(p.priority) || p.tenant || chr(1) || p.subqueue)
+                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= (select now from shared_clock)
+                 and q.attempt_count < q.max_attempts
+                 and (q.expires_at is null or q.expires_at > (select now from shared_clock))
+               order by q.next_attempt_at, q.id
+               limit p.cap
+                 for update skip locked) f) d
+          limit l.cap) d
+), marked_rows (channel, priority, next_attempt_at, id, marked_at) as materialized (
+    select *, (select now from shared_clock) from (select d.channel, d.priority, d.next_attempt_at, d.id
+      from unnest($1::text[], $2::int[]) as l(channel, cap)
+     cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
+     where d.whole
+) r (channel, priority, next_attempt_at, id)
+), marked as (
+    insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id, marked_at)
+    select * from marked_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+update "notifyq".notification_queue q
+   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+       first_attempt_at = least(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+  from "notifyq".notifications n
+ where q.id = any(array(select id from due)) and n.id = coalesce(q.id)
+returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+          q.next_attempt_at, q.first_attempt_at, n.trace_context, null::tid, nullif(q.subqueue, ''),
+          case when n.user_id is not null then n.idempotency_key end,
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
+                 where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
+    + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
+    + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
+    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+    , 0)) as rules,
+          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
+                      select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
+                                               when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
+                        from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
+                      where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+
+-- name: store.claimPartitionsSQL
+with due as materialized (
+    select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
+      from (select l.channel, l.cap, l.number
+              from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
+             where not exists (select from "notifyq".channel_states c where c.channel between split_part(l.channel, '.', 1) and l.channel and starts_with(l.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
+            offset 0) l
+     cross join lateral (
+         select p.priority, d.next_attempt_at, d.id, d.location, p.tenant is null as whole
+           from (select p.*, coalesce(m.next_attempt_at, p.low_at) as from_at, coalesce(m.id, p.low_id) as from_id
+                   from unnest($3::int[], $4::smallint[], $5::timestamptz[], $6::uuid[], $7::int[], $11::timestamptz[], $12::text[], $13::text[])
+                        as p(lane, priority, low_at, low_id, cap, low_since, tenant, subqueue)
+                   left join lateral (
+                       select m.next_attempt_at, m.id
+                         from "notifyq".claim_marks m
+                        where p.tenant is null and p.low_at > '-infinity' and m.channel = l.channel and m.priority = p.priority
+                          and m.marked_at >= greatest(p.low_since, statement_timestamp() - interval '1 second')
+                          and m.marked_at <= statement_timestamp()
+                        order by m.marked_at desc
+                        limit 1) m on true
+                  where p.lane = l.number
+                 offset 0) p
+          cross join lateral (select * from (
+              select q.next_attempt_at, q.id, q.ctid as location from "notifyq".notification_queue q where p.tenant is null and q.status = 0 and q.channel = l.channel and q.priority = p.priority
+                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
+                 and q.attempt_count < q.max_attempts
+                 and (q.expires_at is null or q.expires_at > statement_timestamp())
+               order by q.next_attempt_at, q.id
+               limit p.cap
+                 for update skip locked) w union all select * from (
+              select q.next_attempt_at, q.id, q.ctid as location from "notifyq".notification_queue q where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (l.channel || chr(p.priority) || p.tenant || chr(1) || p.subqueue)
+                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
+                 and q.attempt_count < q.max_attempts
+                 and (q.expires_at is null or q.expires_at > statement_timestamp())
+               order by q.next_attempt_at, q.id
+               limit p.cap
+                 for update skip locked) f) d
+          limit l.cap) d
+), marked as (
+    insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id)
+    select d.channel, d.priority, d.next_attempt_at, d.id
+      from unnest($1::text[], $2::int[]) as l(channel, cap)
+     cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
+     where d.whole
+)
+update "notifyq".notification_queue q
+   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+       first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+  from "notifyq".notifications n
+ where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+          q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
+          case when n.user_id is not null then n.idempotency_key end,
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
+                 where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
+    + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
+    + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
+    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+    , 0)) as rules,
+          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
+                      select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
+                                               when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
+                        from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
+                      where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
+
+-- name: store.claimPartitionsSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), due as materialized (
+    select l.channel, d.priority, d.next_attempt_at, d.id, d.location, d.whole
+      from (select l.channel, l.cap, l.number
+              from unnest($1::text[], $2::int[]) with ordinality as l(channel, cap, number)
+             where not exists (select from "notifyq".channel_states c where c.channel between split_part(l.channel, '.', 1) and l.channel and starts_with(l.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
+            offset 0) l
+     cross join lateral (
+         select p.priority, d.next_attempt_at, d.id, d.location, p.tenant is null as whole
+           from (select p.*, coalesce(m.next_attempt_at, p.low_at) as from_at, coalesce(m.id, p.low_id) as from_id
+                   from unnest($3::int[], $4::smallint[], $5::timestamptz[], $6::uuid[], $7::int[], $11::timestamptz[], $12::text[], $13::text[])
+                        as p(lane, priority, low_at, low_id, cap, low_since, tenant, subqueue)
+                   left join lateral (
+                       select m.next_attempt_at, m.id
+                         from "notifyq".claim_marks m
+                        where p.tenant is null and p.low_at > '-infinity' and m.channel = l.channel and m.priority = p.priority
+                          and m.marked_at >= greatest(p.low_since, (select now from shared_clock) - interval '1 second')
+                          and m.marked_at <= (select now from shared_clock)
+                        order by m.marked_at desc
+                        limit 1) m on true
+                  where p.lane = l.number
+                 offset 0) p
+          cross join lateral (select * from (
+              select q.next_attempt_at, q.id, q.ctid as location from "notifyq".notification_queue q where p.tenant is null and q.status = 0 and q.channel = l.channel and q.priority = p.priority
+                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= (select now from shared_clock)
+                 and q.attempt_count < q.max_attempts
+                 and (q.expires_at is null or q.expires_at > (select now from shared_clock))
+               order by q.next_attempt_at, q.id
+               limit p.cap
+                 for update skip locked) w union all select * from (
+              select q.next_attempt_at, q.id, q.ctid as location from "notifyq".notification_queue q where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = (l.channel || chr(p.priority) || p.tenant || chr(1) || p.subqueue)
+                 and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= (select now from shared_clock)
+                 and q.attempt_count < q.max_attempts
+                 and (q.expires_at is null or q.expires_at > (select now from shared_clock))
+               order by q.next_attempt_at, q.id
+               limit p.cap
+                 for update skip locked) f) d
+          limit l.cap) d
+), marked_rows (channel, priority, next_attempt_at, id, marked_at) as materialized (
+    select *, (select now from shared_clock) from (select d.channel, d.priority, d.next_attempt_at, d.id
+      from unnest($1::text[], $2::int[]) as l(channel, cap)
+     cross join lateral (select d.* from due d where d.channel = l.channel offset l.cap - 1) d
+     where d.whole
+) r (channel, priority, next_attempt_at, id)
+), marked as (
+    insert into "notifyq".claim_marks (channel, priority, next_attempt_at, id, marked_at)
+    select * from marked_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+update "notifyq".notification_queue q
+   set status = 1, attempt_count = q.attempt_count + 1, claim_token = $8, locked_by = $9,
+       locked_at = statement_timestamp(), leased_until = statement_timestamp() + $10::bigint * interval '1 microsecond',
+       feature_claim = case when q.on_ambiguous >= 2 then $8::uuid end, waits_for = null,
+       guarded_claim = case when q.on_ambiguous & 8 > 0 then $8::uuid end,
+       first_attempt_at = coalesce(q.first_attempt_at, statement_timestamp()), updated_at = statement_timestamp()
+  from "notifyq".notifications n
+ where q.ctid = any(array(select location from due)) and n.id = coalesce(q.id)
+returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.recipient, nullif(n.recipient_key, n.recipient),
+          case when n.sensitive and n.on_ambiguous < 4 then q.sensitive_payload else n.payload end, (n.priority::bigint << 32) + (q.attempt_count::bigint << 16) + q.max_attempts,
+          q.next_attempt_at, q.first_attempt_at, n.trace_context, q.ctid, nullif(q.subqueue, ''),
+          case when n.user_id is not null then n.idempotency_key end,
+          case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, (select nullif(0
+    + coalesce((select 1 from "notifyq".suppressions r order by r.address_hash limit 1), 0)
+    + coalesce((select 2 + 64 * ((select nullif(b.budgets, jsonb_build_object()) from "notifyq".tenant_limits b
+                 where b.tenant between chr(10) and chr(10) order by b.tenant limit 1) is not null)::int from "notifyq".tenant_limits r order by r.tenant limit 1), 0)
+    + coalesce((select 4 from "notifyq".tenant_endpoints r order by r.id limit 1), 0)
+    + coalesce((select 16 from "notifyq".tenant_senders r order by r.tenant limit 1), 0)
+    + coalesce((select 32 from "notifyq".user_preferences r where not r.enabled and r.channel <> '' order by r.changed_at limit 1),
+               (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
+    , 0)) as rules,
+          case when q.attempt_count > 1 or q.redrive_count > 0 or n.on_ambiguous & (1 | 4) > 0 or q.expires_at is not null
+                    or q.last_error is not null or q.tried_since is not null or n.legacy or q.cancel_reason is not null then array[q.redrive_count, n.on_ambiguous, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - q.locked_at) * 1000000)::bigint else 0 end, case when isfinite(q.tried_since) then (extract(epoch from q.locked_at - q.tried_since) * 1000000)::bigint else 0 end, coalesce(q.last_error = 'the claim expired before an outcome was recorded', false)::integer, case when q.attempt_count > 1 or q.redrive_count > 0 then (
+                      select coalesce(max(case when not coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired')) then 1
+                                               when a.redrive_count = q.redrive_count and a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired') then 3 else 2 end), 0)
+                        from "notifyq".notification_attempts a where a.id = q.id and coalesce(a.effect in ('unknown', 'dropped'), a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) else 0 end, case when q.attempt_count > 5 then (select count(*) from "notifyq".notification_attempts a
+                      where a.id = q.id and a.redrive_count = q.redrive_count and a.class = 'permanent') else 0 end, coalesce(q.unanswered, 0), coalesce(left(q.resume_on, 1) in ('', '!'), false)::integer, case when isfinite(q.refused_at) then (extract(epoch from q.locked_at - q.refused_at) * 1000000)::bigint else 0 end, coalesce(n.legacy, false)::integer, num_nonnulls(q.cancel_reason), num_nonnulls(q.paced_by), case when isfinite(coalesce(q.refunded_until, q.next_attempt_at))
+                       then (extract(epoch from q.locked_at - coalesce(q.refunded_until, q.next_attempt_at)) * 1000000)::bigint else 0 end]::bigint[] end;
 
 -- name: store.claimRechecksSQL
 with x as materialized (
@@ -1627,7 +1703,7 @@ update "notifyq".notification_queue q set deadline_at = null from mine where q.i
 -- name: store.clearMissedSinceSQL
 update "notifyq".webhook_endpoints set missed_since = null where name = $1 and missed_since = $2;
 
--- name: store.clearOverdueMarksSQL
+-- name: store.clearOverdueRowsSQL
 delete from "notifyq".worker_options w where starts_with(w.name, 'request_events overdue ');
 
 -- name: store.clearOverdueSQL
@@ -1940,6 +2016,34 @@ delete from "notifyq".tenant_endpoints where id = $1;
 delete from "notifyq".contents c where c.id = any($1::uuid[]) and not exists (
     select from "notifyq".notifications n where n.on_ambiguous >= 4 and (n.payload -> 'contents')::jsonb ? c.hash offset 0);
 
+-- name: store.deliveryFormsSQL
+with recursive spelled (part, rest, other) as (
+    select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
+    union all
+    select s.part || next.letter, next.rest, next.other
+      from spelled s
+     cross join lateral (
+         select left(s.rest, 1), substr(s.rest, 2), substr(s.other, 2) where s.rest <> ''
+         union all
+         select left(s.other, 1), substr(s.rest, 2), substr(s.other, 2) where left(s.other, 1) <> left(s.rest, 1)
+         union all
+         select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
+     cross join lateral (
+         select from "notifyq".webhook_deliveries n
+          where n.recipient_key >= s.part || next.letter and n.recipient_key < s.part || next.letter || chr(1114111)
+            and n.recipient_key <> ''
+          order by n.recipient_key
+          limit 1) begins
+)
+select s.part, found.recipient
+  from (select * from spelled limit $3) s
+ cross join lateral (
+     select n.recipient_key as recipient from "notifyq".webhook_deliveries n
+      where n.recipient_key >= s.part and n.recipient_key <= s.part and n.recipient_key <> ''
+      order by n.recipient_key
+      limit 1) found
+ where s.rest = '';
+
 -- name: store.deliveryLagSQL
 select case when isfinite(d.due) then greatest(extract(epoch from statement_timestamp() - d.due) * 1000000, 0)::bigint else 0 end
   from (select (select e.next_attempt_at from "notifyq".webhook_deliveries e
@@ -2159,6 +2263,38 @@ select u.job_id, split_part(u.channel, ' ', 1), split_part(u.channel, ' ', 2)::s
  where u.limit_key = '00000000-0000-0000-0000-000000000000' and u.used_at <= statement_timestamp()
  order by u.limit_key, u.used_at
  limit $1;
+
+-- name: store.emptyTenantProvidersSQL
+select j.provider
+  from (select x.id, x.tenant, x.channel from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $3) x
+ cross join lateral (select o.provider from "notifyq".notification_outcomes o where o.id = x.id
+                     union all
+                     select q.provider from "notifyq".notification_queue q where q.id = x.id limit 1) j
+ where x.tenant = $1 and x.channel = $2 and j.provider <> ''
+ limit $4;
+
+-- name: store.emptyTenantStatsSQL
+with live as (
+    select count(*) filter (where tenant = $1 and status = 0) as pending,
+           count(*) filter (where tenant = $1 and status = 1) as processing, count(*) >= $2 as at_all,
+           min(next_attempt_at) filter (where tenant = $1 and status = 0 and next_attempt_at <= statement_timestamp() and next_attempt_at > '-infinity'
+                and not (channel || '.') like any(array(select replace(c.channel, '_', chr(92) || '_') || '.%' from "notifyq".channel_states c where c.paused_at is not null))) as first_due
+      from (select x.tenant, x.status, x.next_attempt_at, x.channel from "notifyq".notification_queue x limit $2) t
+), ended as (
+    select s.status, (select count(*) from (select from "notifyq".notification_outcomes o
+                       where o.tenant = $1 and o.status = s.status and o.status <> 2 limit $2) t) as total
+      from unnest(array[3, 4, 5]::smallint[]) as s(status)
+), latest as materialized (
+    select id, tenant from (select x.id, x.tenant from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $3) t
+)
+select 0::smallint, pending, at_all,
+       coalesce((extract(epoch from statement_timestamp() - first_due) * 1000000)::bigint, 0) from live
+union all select 1::smallint, processing, at_all, 0 from live
+union all select status, total, total >= $2, 0 from ended
+union all
+select 2::smallint, (select count(*) from latest l cross join lateral (
+           select from "notifyq".notification_outcomes o where o.id = l.id and l.tenant = $1 and o.status = 2 offset 0) o),
+       (select count(*) from latest) >= $3, 0;
 
 -- name: store.enableEndpointSQL
 with enabled as (
@@ -2567,6 +2703,34 @@ update "notifyq".webhook_deliveries e
  where e.id = any(array[f.id]) and e.claim_token = f.token
 returning e.id;
 
+-- name: store.eventFormsSQL
+with recursive spelled (part, rest, other) as (
+    select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
+    union all
+    select s.part || next.letter, next.rest, next.other
+      from spelled s
+     cross join lateral (
+         select left(s.rest, 1), substr(s.rest, 2), substr(s.other, 2) where s.rest <> ''
+         union all
+         select left(s.other, 1), substr(s.rest, 2), substr(s.other, 2) where left(s.other, 1) <> left(s.rest, 1)
+         union all
+         select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
+     cross join lateral (
+         select from "notifyq".outbox_events n
+          where n.recipient_key >= s.part || next.letter and n.recipient_key < s.part || next.letter || chr(1114111)
+            and n.recipient_key <> ''
+          order by n.recipient_key
+          limit 1) begins
+)
+select s.part, found.recipient
+  from (select * from spelled limit $3) s
+ cross join lateral (
+     select n.recipient_key as recipient from "notifyq".outbox_events n
+      where n.recipient_key >= s.part and n.recipient_key <= s.part and n.recipient_key <> ''
+      order by n.recipient_key
+      limit 1) found
+ where s.rest = '';
+
 -- name: store.eventReleasedSQL
 with disabled as materialized (
     select w.name, w.target from "notifyq".webhook_endpoints w
@@ -2950,9 +3114,9 @@ select b.position - 1, x.id, x.bytes
       limit $1) x
  limit $1;
 
--- name: store.findMatchingSQL[all]
+-- name: store.findMatchingOfTenantSQL
 with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
-    select x.id from "notifyq".notification_outcomes x where (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.status, x.id limit $7
+    select x.id from "notifyq".notification_outcomes x where x.tenant = any(array[$2]) and (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.tenant, x.status, x.id limit $7
 ), found as materialized (
     select page.id, f.error, f.error_code, f.may_be_delivered
       from page
@@ -2979,9 +3143,9 @@ select (select count(*) from page), (select max(id::text)::uuid from page), coal
        coalesce(array_agg(coalesce(f.error_code, '')), '{}'), coalesce(array_agg(f.may_be_delivered), '{}')
   from found f;
 
--- name: store.findMatchingSQL[tenant]
+-- name: store.findMatchingSQL
 with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
-    select x.id from "notifyq".notification_outcomes x where x.tenant = any(array[$2]) and (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.tenant, x.status, x.id limit $7
+    select x.id from "notifyq".notification_outcomes x where (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.status, x.id limit $7
 ), found as materialized (
     select page.id, f.error, f.error_code, f.may_be_delivered
       from page
@@ -3022,98 +3186,6 @@ select o.id, coalesce(o.provider_id, ''), coalesce(o.provider, ''), n.tenant, n.
  cross join lateral (select n.tenant, n.channel, n.recipient from "notifyq".notifications n where n.id = o.id offset 0) n
  where (o.in_flight or o.provider_id in (select unnest($1::text[]))) is true;
 
--- name: store.findRedrivableSQL[recipient][all]
-with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
-    select x.id from "notifyq".notifications x where (x.recipient_key, x.id) > ($8, $6) and x.recipient_key <= $8 and x.recipient_key <> '' order by x.recipient_key, x.id limit $7
-)
-select (select count(*) from page), (select max(id::text)::uuid from page),
-       array(select page.id
-               from page
-              cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
-                                   where o.id = page.id and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
-       and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
-                                           where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
-       and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
-           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
-                           min(e.seconds) filter (where not k.override))
-             from (values (false, ''), (true, n.tenant)) k (override, tenant)
-            cross join lateral (
-                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
-                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
-       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) found
-              order by page.id);
-
--- name: store.findRedrivableSQL[recipient][tenant]
-with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
-    select x.id from "notifyq".notifications x where x.tenant = any(array[$2]) and (x.recipient_key, x.id) > ($8, $6) and x.recipient_key <= $8 and x.recipient_key <> '' and x.tenant <> '' order by x.tenant, x.recipient_key, x.id limit $7
-)
-select (select count(*) from page), (select max(id::text)::uuid from page),
-       array(select page.id
-               from page
-              cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
-                                   where o.id = page.id and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
-       and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
-                                           where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
-       and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
-           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
-                           min(e.seconds) filter (where not k.override))
-             from (values (false, ''), (true, n.tenant)) k (override, tenant)
-            cross join lateral (
-                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
-                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
-       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) found
-              order by page.id);
-
--- name: store.findRedrivableSQL[status][all]
-with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
-    select x.id from "notifyq".notification_outcomes x where (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.status, x.id limit $7
-)
-select (select count(*) from page), (select max(id::text)::uuid from page),
-       array(select page.id
-               from page
-              cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
-                                   where o.id = page.id and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
-       and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
-                                           where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
-       and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
-           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
-                           min(e.seconds) filter (where not k.override))
-             from (values (false, ''), (true, n.tenant)) k (override, tenant)
-            cross join lateral (
-                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
-                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
-       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) found
-              order by page.id);
-
--- name: store.findRedrivableSQL[status][tenant]
-with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
-    select x.id from "notifyq".notification_outcomes x where x.tenant = any(array[$2]) and (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.tenant, x.status, x.id limit $7
-)
-select (select count(*) from page), (select max(id::text)::uuid from page),
-       array(select page.id
-               from page
-              cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
-                                   where o.id = page.id and
-       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
-       and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
-                                           where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
-       and ($5::timestamptz is null or o.finished_at >= $5)
-       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
-           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
-                           min(e.seconds) filter (where not k.override))
-             from (values (false, ''), (true, n.tenant)) k (override, tenant)
-            cross join lateral (
-                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
-                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
-       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) found
-              order by page.id);
-
 -- name: store.findStaleSQL
 select q.id, case when q.status = 0 and q.expires_at is null and q.on_ambiguous & 2 > 0
                   then (select not coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
@@ -3152,126 +3224,15 @@ with reservations as (
 )
 update "notifyq".tenant_purges set finished_at = $2 where tenant = $1;
 
+-- name: store.forcePlansSQL
+select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true);
+
 -- name: store.formatsSQL
 select set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true);
 
--- name: store.formsSQL[address][all]
-with recursive spelled (part, rest, other) as (
-    select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
-    union all
-    select s.part || next.letter, next.rest, next.other
-      from spelled s
-     cross join lateral (
-         select left(s.rest, 1), substr(s.rest, 2), substr(s.other, 2) where s.rest <> ''
-         union all
-         select left(s.other, 1), substr(s.rest, 2), substr(s.other, 2) where left(s.other, 1) <> left(s.rest, 1)
-         union all
-         select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
-     cross join lateral (
-         select from (select n.*, (case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
-                          else n.recipient end collate "C") as address from "notifyq".notifications n where n.recipient <> n.recipient_key) n
-          where n.address >= s.part || next.letter and n.address < s.part || next.letter || chr(1114111)
-            and n.address <> ''
-          order by n.address
-          limit 1) begins
-)
-select s.part, found.recipient
-  from (select * from spelled limit $3) s
- cross join lateral (
-     select n.recipient_key as recipient from (select n.*, (case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
-                          else n.recipient end collate "C") as address from "notifyq".notifications n where n.recipient <> n.recipient_key) n
-      where n.address >= s.part and n.address <= s.part and n.address <> ''
-      order by n.address
-      limit 1) found
- where s.rest = '';
-
--- name: store.formsSQL[address][tenant]
-with recursive spelled (part, rest, other) as (
-    select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
-    union all
-    select s.part || next.letter, next.rest, next.other
-      from spelled s
-     cross join lateral (
-         select left(s.rest, 1), substr(s.rest, 2), substr(s.other, 2) where s.rest <> ''
-         union all
-         select left(s.other, 1), substr(s.rest, 2), substr(s.other, 2) where left(s.other, 1) <> left(s.rest, 1)
-         union all
-         select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
-     cross join lateral (
-         select from (select n.*, (case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
-                          else n.recipient end collate "C") as address from "notifyq".notifications n where n.recipient <> n.recipient_key) n
-          where n.address >= s.part || next.letter and n.address < s.part || next.letter || chr(1114111)
-            and n.address <> ''
-          order by n.address
-          limit 1) begins
-)
-select s.part, found.recipient
-  from (select * from spelled limit $3) s
- cross join lateral (
-     select n.recipient_key as recipient from (select n.*, (case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
-                          else n.recipient end collate "C") as address from "notifyq".notifications n where n.recipient <> n.recipient_key) n
-      where n.address >= s.part and n.address <= s.part and n.address <> '' and n.tenant = $5::text
-      order by n.address
-      limit 1) found
- where s.rest = '';
-
--- name: store.formsSQL[all]
-with recursive spelled (part, rest, other) as (
-    select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
-    union all
-    select s.part || next.letter, next.rest, next.other
-      from spelled s
-     cross join lateral (
-         select left(s.rest, 1), substr(s.rest, 2), substr(s.other, 2) where s.rest <> ''
-         union all
-         select left(s.other, 1), substr(s.rest, 2), substr(s.other, 2) where left(s.other, 1) <> left(s.rest, 1)
-         union all
-         select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
-     cross join lateral (
-         select from "notifyq".notifications n
-          where n.recipient_key >= s.part || next.letter and n.recipient_key < s.part || next.letter || chr(1114111)
-            and n.recipient_key <> ''
-          order by n.recipient_key
-          limit 1) begins
-)
-select s.part, found.recipient
-  from (select * from spelled limit $3) s
- cross join lateral (
-     select n.recipient from "notifyq".notifications n
-      where n.recipient_key >= s.part and n.recipient_key <= s.part and n.recipient_key <> ''
-      order by n.recipient_key
-      limit 1) found
- where s.rest = '';
-
--- name: store.formsSQL[outbox_events]
-with recursive spelled (part, rest, other) as (
-    select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
-    union all
-    select s.part || next.letter, next.rest, next.other
-      from spelled s
-     cross join lateral (
-         select left(s.rest, 1), substr(s.rest, 2), substr(s.other, 2) where s.rest <> ''
-         union all
-         select left(s.other, 1), substr(s.rest, 2), substr(s.other, 2) where left(s.other, 1) <> left(s.rest, 1)
-         union all
-         select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
-     cross join lateral (
-         select from "notifyq".outbox_events n
-          where n.recipient_key >= s.part || next.letter and n.recipient_key < s.part || next.letter || chr(1114111)
-            and n.recipient_key <> ''
-          order by n.recipient_key
-          limit 1) begins
-)
-select s.part, found.recipient
-  from (select * from spelled limit $3) s
- cross join lateral (
-     select n.recipient_key as recipient from "notifyq".outbox_events n
-      where n.recipient_key >= s.part and n.recipient_key <= s.part and n.recipient_key <> ''
-      order by n.recipient_key
-      limit 1) found
- where s.rest = '';
-
--- name: store.formsSQL[tenant]
+-- name: store.formsOfTenantSQL
 with recursive spelled (part, rest, other) as (
     select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
     union all
@@ -3299,7 +3260,7 @@ select s.part, found.recipient
       limit 1) found
  where s.rest = '';
 
--- name: store.formsSQL[webhook_deliveries]
+-- name: store.formsSQL
 with recursive spelled (part, rest, other) as (
     select '', t.letters, t.other from unnest($1::text[], $4::text[]) t(letters, other)
     union all
@@ -3312,7 +3273,7 @@ with recursive spelled (part, rest, other) as (
          union all
          select d.letter, s.rest, s.other from unnest($2::text[]) d(letter)) next (letter, rest, other)
      cross join lateral (
-         select from "notifyq".webhook_deliveries n
+         select from "notifyq".notifications n
           where n.recipient_key >= s.part || next.letter and n.recipient_key < s.part || next.letter || chr(1114111)
             and n.recipient_key <> ''
           order by n.recipient_key
@@ -3321,11 +3282,19 @@ with recursive spelled (part, rest, other) as (
 select s.part, found.recipient
   from (select * from spelled limit $3) s
  cross join lateral (
-     select n.recipient_key as recipient from "notifyq".webhook_deliveries n
+     select n.recipient from "notifyq".notifications n
       where n.recipient_key >= s.part and n.recipient_key <= s.part and n.recipient_key <> ''
       order by n.recipient_key
       limit 1) found
  where s.rest = '';
+
+-- name: store.freePlansPrelude.before17
+select set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+                          else current_setting('synchronous_commit') end, true);
+
+-- name: store.freePlansPrelude.since17
+select set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+                          else current_setting('synchronous_commit') end, true), set_config('transaction_timeout', '0', true);
 
 -- name: store.fullQuotaUseSQL
 select k.number::int - 1, u.*
@@ -3357,10 +3326,6 @@ select k.number::int - 1, u.*
        left join lateral (
            select q.claim_token, q.locked_at, q.next_attempt_at, q.priority from "notifyq".notification_queue q where q.id = r.job_id offset 0) q on true
      ) u;
-
--- name: store.gatedJobValuesSQL
-insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, $4::text, $5::text, $6::smallint, $7::smallint, $8::smallint, $9::text, $10::bytea, $11::text, $12::text, $13::json, $14::timestamptz, $15::text, $16::text, $17::text, $18::text, $19::boolean, $20::text, $21::bigint, $22::integer, $23::text, $24::boolean)
-on conflict (tenant, idempotency_key) do nothing returning 1;
 
 -- name: store.groupCancellationsSQL
 select count(*), count(*) filter (where o.private_reason is null and o.reason = 'digested'),
@@ -3670,212 +3635,6 @@ insert into "notifyq".contents (id, tenant, hash, data) select unnest($1::uuid[]
 insert into "notifyq".contents (id, tenant, hash, data) select unnest($1::uuid[]) as id, unnest($2::text[]) as tenant, unnest($3::text[]) as hash, unnest($4::text[]) as data
 returning 1;
 
--- name: store.insertGatedCommittedSQL
-with clock as materialized (
-    select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
-), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
-      from clock c
-     cross join (
-         select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
-           from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
-         offset 0) i
-     where ($8::boolean or not exists (
-           select from "notifyq".tenant_limits l
-            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
-       and case when not $8::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
-                      when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
-    on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
-), open_channels as materialized (
-    select t.channel from unnest((select $1::text[])) as t(channel)
-     where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
-), in_use as materialized (
-    select null::integer as rules
-), queued as (
-    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
-                                     updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
-                                     first_attempt_at, subqueue)
-    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
-           created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
-           case handed_off when 1 then created_at end,
-           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
-           coalesce((
-        select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '#~' || (hashtext(g.group_name) & 255))
-          from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
-         where g.added + (select count(*) from (select from "notifyq".notifications n
-                                                 where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
-                                                 order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
-)
-select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), num_nonnulls(set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
-                          else current_setting('synchronous_commit') end, true)),
-       pg_current_xact_id()::text::bigint
-  from fresh f;
-
--- name: store.insertGatedCommittedSQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
-    select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
-    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
-      from clock c
-     cross join (
-         select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
-           from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
-         offset 0) i
-     where ($8::boolean or not exists (
-           select from "notifyq".tenant_limits l
-            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
-       and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
-                      when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
-), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
-    select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
-    on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
-), open_channels as materialized (
-    select t.channel from unnest((select $1::text[])) as t(channel)
-     where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
-), in_use as materialized (
-    select null::integer as rules
-), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
-    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
-           created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
-           case handed_off when 1 then created_at end,
-           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
-           coalesce((
-        select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '#~' || (hashtext(g.group_name) & 255))
-          from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
-         where g.added + (select count(*) from (select from "notifyq".notifications n
-                                                 where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
-                                                 order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
-) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
-                                     updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
-                                     first_attempt_at, subqueue)
-), queued as (
-    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue)
-    select * from queued_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), num_nonnulls(set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
-                          else current_setting('synchronous_commit') end, true)),
-       pg_current_xact_id()::text::bigint
-  from fresh f;
-
--- name: store.insertGatedSQL
-with clock as materialized (
-    select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
-), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
-    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
-      from clock c
-     cross join (
-         select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
-           from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
-         offset 0) i
-     where ($8::boolean or not exists (
-           select from "notifyq".tenant_limits l
-            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
-       and case when not $8::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
-                      when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
-    on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
-), open_channels as materialized (
-    select t.channel from unnest((select $1::text[])) as t(channel)
-     where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
-), in_use as materialized (
-    select null::integer as rules
-), queued as (
-    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
-                                     updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
-                                     first_attempt_at, subqueue)
-    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
-           created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
-           case handed_off when 1 then created_at end,
-           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
-           coalesce((
-        select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '#~' || (hashtext(g.group_name) & 255))
-          from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
-         where g.added + (select count(*) from (select from "notifyq".notifications n
-                                                 where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
-                                                 order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
-)
-select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), null,
-       pg_current_xact_id()::text::bigint
-  from fresh f;
-
--- name: store.insertGatedSQL on Citus
-with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
-    select prefix from (
-    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
-      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
-), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
-    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
-           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
-      from clock c
-     cross join (
-         select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
-           from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
-                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
-         offset 0) i
-     where ($8::boolean or not exists (
-           select from "notifyq".tenant_limits l
-            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
-       and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
-                      when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
-    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
-), fresh as (
-    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
-    select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
-    on conflict (tenant, idempotency_key) do nothing
-    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
-), open_channels as materialized (
-    select t.channel from unnest((select $1::text[])) as t(channel)
-     where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
-), in_use as materialized (
-    select null::integer as rules
-), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
-    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
-           created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
-           case handed_off when 1 then created_at end,
-           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
-           coalesce((
-        select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '#~' || (hashtext(g.group_name) & 255))
-          from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
-         where g.added + (select count(*) from (select from "notifyq".notifications n
-                                                 where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
-                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
-                                                 order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
-      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
-) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
-                                     updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
-                                     first_attempt_at, subqueue)
-), queued as (
-    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue)
-    select * from queued_rows where not exists (select from "notifyq".schema_version limit 0)
-    )
-select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), null,
-       pg_current_xact_id()::text::bigint
-  from fresh f;
-
 -- name: store.insertHandedOffSQL
 with clock as materialized (
     select prefix from (
@@ -3984,7 +3743,7 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where (f.chan
        pg_current_xact_id()::text::bigint
   from fresh f;
 
--- name: store.insertOneSQL[tenant=false,gated=false]
+-- name: store.insertOneSQL[tenant=false,hasOptions=false]
 with i as not materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, $5::text as subqueue
@@ -4004,7 +3763,7 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at), expire
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
--- name: store.insertOneSQL[tenant=false,gated=false] on Citus
+-- name: store.insertOneSQL[tenant=false,hasOptions=false] on Citus
 with shared_clock as materialized (select statement_timestamp() as now), i as not materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, $5::text as subqueue
@@ -4027,7 +3786,7 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at), expire
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
--- name: store.insertOneSQL[tenant=false,gated=true]
+-- name: store.insertOneSQL[tenant=false,hasOptions=true]
 with i as materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
@@ -4047,7 +3806,7 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coale
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
--- name: store.insertOneSQL[tenant=false,gated=true] on Citus
+-- name: store.insertOneSQL[tenant=false,hasOptions=true] on Citus
 with shared_clock as materialized (select statement_timestamp() as now), i as materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, (select now from shared_clock) + $3::bigint * interval '1 microsecond') as due_at,
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
@@ -4070,7 +3829,7 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coale
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
--- name: store.insertOneSQL[tenant=true,gated=false]
+-- name: store.insertOneSQL[tenant=true,hasOptions=false]
 with i as not materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, $5::text as subqueue
@@ -4098,7 +3857,7 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at), expire
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
--- name: store.insertOneSQL[tenant=true,gated=false] on Citus
+-- name: store.insertOneSQL[tenant=true,hasOptions=false] on Citus
 with shared_clock as materialized (select statement_timestamp() as now), i as not materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, $5::text as subqueue
@@ -4129,7 +3888,7 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at), expire
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
--- name: store.insertOneSQL[tenant=true,gated=true]
+-- name: store.insertOneSQL[tenant=true,hasOptions=true]
 with i as materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, statement_timestamp() + $3::bigint * interval '1 microsecond') as due_at,
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
@@ -4157,7 +3916,7 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coale
   from fresh
 returning id, updated_at, subqueue, pg_current_xact_id()::text::bigint;
 
--- name: store.insertOneSQL[tenant=true,gated=true] on Citus
+-- name: store.insertOneSQL[tenant=true,hasOptions=true] on Citus
 with shared_clock as materialized (select statement_timestamp() as now), i as materialized (
     select (p.prefix || $1::text)::uuid as id, coalesce($2::timestamptz, (select now from shared_clock) + $3::bigint * interval '1 microsecond') as due_at,
            j.*, coalesce($5::text, "notifyq".group_subqueue(j.tenant, j.group_name)) as subqueue
@@ -4392,6 +4151,212 @@ select statement_timestamp(), array_agg(id), array_agg(id) filter (where false),
        pg_current_xact_id()::text::bigint
   from fresh f;
 
+-- name: store.insertWithOptionsCommittedSQL
+with clock as materialized (
+    select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+), fresh as (
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+      from clock c
+     cross join (
+         select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
+           from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+         offset 0) i
+     where ($8::boolean or not exists (
+           select from "notifyq".tenant_limits l
+            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
+       and case when not $8::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
+                      when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
+    on conflict (tenant, idempotency_key) do nothing
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+), open_channels as materialized (
+    select t.channel from unnest((select $1::text[])) as t(channel)
+     where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
+), in_use as materialized (
+    select null::integer as rules
+), queued as (
+    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
+                                     updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
+                                     first_attempt_at, subqueue)
+    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+           created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
+           case handed_off when 1 then created_at end,
+           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
+           coalesce((
+        select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '#~' || (hashtext(g.group_name) & 255))
+          from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
+         where g.added + (select count(*) from (select from "notifyq".notifications n
+                                                 where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
+                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                 order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
+      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+)
+select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), num_nonnulls(set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+                          else current_setting('synchronous_commit') end, true)),
+       pg_current_xact_id()::text::bigint
+  from fresh f;
+
+-- name: store.insertWithOptionsCommittedSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
+    select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
+    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+      from clock c
+     cross join (
+         select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
+           from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+         offset 0) i
+     where ($8::boolean or not exists (
+           select from "notifyq".tenant_limits l
+            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
+       and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
+                      when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+), fresh as (
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
+    on conflict (tenant, idempotency_key) do nothing
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+), open_channels as materialized (
+    select t.channel from unnest((select $1::text[])) as t(channel)
+     where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
+), in_use as materialized (
+    select null::integer as rules
+), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
+    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+           created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
+           case handed_off when 1 then created_at end,
+           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
+           coalesce((
+        select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '#~' || (hashtext(g.group_name) & 255))
+          from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
+         where g.added + (select count(*) from (select from "notifyq".notifications n
+                                                 where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
+                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                 order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
+      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
+                                     updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
+                                     first_attempt_at, subqueue)
+), queued as (
+    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue)
+    select * from queued_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), num_nonnulls(set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+                          else current_setting('synchronous_commit') end, true)),
+       pg_current_xact_id()::text::bigint
+  from fresh f;
+
+-- name: store.insertWithOptionsSQL
+with clock as materialized (
+    select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from statement_timestamp()) * 1000000)::bigint as us) t) p
+), fresh as (
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    select (c.prefix || i.tail)::uuid, i.due_at, statement_timestamp(), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+      from clock c
+     cross join (
+         select i.*, coalesce(i.send_at, statement_timestamp() + i.delay_us * interval '1 microsecond', statement_timestamp()) as due_at
+           from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+         offset 0) i
+     where ($8::boolean or not exists (
+           select from "notifyq".tenant_limits l
+            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
+       and case when not $8::boolean and i.due_at > statement_timestamp() + interval '8760 hours' then 1
+                      when i.expires_at <= greatest(i.due_at, statement_timestamp()) then 2 else 0 end = 0
+    on conflict (tenant, idempotency_key) do nothing
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+), open_channels as materialized (
+    select t.channel from unnest((select $1::text[])) as t(channel)
+     where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
+), in_use as materialized (
+    select null::integer as rules
+), queued as (
+    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
+                                     updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
+                                     first_attempt_at, subqueue)
+    select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+           created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
+           case handed_off when 1 then created_at end,
+           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
+           coalesce((
+        select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '#~' || (hashtext(g.group_name) & 255))
+          from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
+         where g.added + (select count(*) from (select from "notifyq".notifications n
+                                                 where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
+                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                 order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
+      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+)
+select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), null,
+       pg_current_xact_id()::text::bigint
+  from fresh f;
+
+-- name: store.insertWithOptionsSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), clock as materialized (
+    select prefix from (
+    select lpad(to_hex(t.us / 1000), 12, '0') || to_hex(28672 + (t.us % 1000) * 4096 / 1000) as prefix
+      from (select (extract(epoch from (select now from shared_clock)) * 1000000)::bigint as us) t) p
+), fresh_rows (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) as materialized (
+    select * from (select (c.prefix || i.tail)::uuid, i.due_at, (select now from shared_clock), null::boolean, coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
+           coalesce(max_attempts, ($12::smallint[])[1]), coalesce(on_ambiguous, ($13::smallint[])[1]), idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated
+      from clock c
+     cross join (
+         select i.*, coalesce(i.send_at, (select now from shared_clock) + i.delay_us * interval '1 microsecond', (select now from shared_clock)) as due_at
+           from (select unnest($5::text[]) as tail, unnest($6::timestamptz[]) as send_at, unnest($7::bigint[]) as delay_us,
+                        unnest($9::text[]) as tenant, unnest($10::text[]) as channel, unnest($11::smallint[]) as priority, unnest($12::smallint[]) as max_attempts, unnest($13::smallint[]) as on_ambiguous, unnest($14::text[]) as idempotency_key, unnest($15::bytea[]) as request_fingerprint, unnest($16::text[]) as recipient, unnest($17::text[]) as recipient_key, unnest($18::json[]) as payload, unnest($19::timestamptz[]) as expires_at, unnest($20::text[]) as trace_context, unnest($21::text[]) as group_name, unnest($22::text[]) as category, unnest($23::text[]) as time_zone, unnest($24::boolean[]) as sensitive, unnest($25::text[]) as digest_key, unnest($26::bigint[]) as digest_window_us, unnest($27::integer[]) as digest_size, unnest($28::text[]) as user_id, unnest($29::boolean[]) as templated) i
+         offset 0) i
+     where ($8::boolean or not exists (
+           select from "notifyq".tenant_limits l
+            where l.tenant = any(array_append($9::text[], '')) and '' <> any($9::text[]) and (l.backlog > 0 or l.horizon_us > 0)))
+       and case when not $8::boolean and i.due_at > (select now from shared_clock) + interval '8760 hours' then 1
+                      when i.expires_at <= greatest(i.due_at, (select now from shared_clock)) then 2 else 0 end = 0
+    ) r (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+), fresh as (
+    insert into "notifyq".notifications as n (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated)
+    select * from fresh_rows where not exists (select from "notifyq".schema_version limit 0)
+    on conflict (tenant, idempotency_key) do nothing
+    returning n.id, n.tenant, n.channel, n.priority, n.scheduled_at, n.expires_at, n.max_attempts, n.on_ambiguous, n.created_at, n.group_name, n.digest_window_us, n.user_id, n.templated
+), open_channels as materialized (
+    select t.channel from unnest((select $1::text[])) as t(channel)
+     where not exists (select from "notifyq".channel_states c where c.channel between split_part(t.channel, '.', 1) and t.channel and starts_with(t.channel || '.', c.channel || '.') and c.paused_at is not null offset 0)
+), in_use as materialized (
+    select null::integer as rules
+), queued_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue) as materialized (
+    select * from (select id, tenant, channel, priority, greatest(scheduled_at, created_at) + coalesce(digest_window_us, 0) * interval '1 microsecond', expires_at, max_attempts, on_ambiguous,
+           created_at, handed_off, handed_off, case handed_off when 1 then $2::uuid end, case handed_off when 1 then $3::text end,
+           case handed_off when 1 then created_at end,
+           case handed_off when 1 then created_at + $4::bigint * interval '1 microsecond' end, case handed_off when 1 then created_at end,
+           coalesce((
+        select jsonb_object_agg(g.tenant || chr(10) || g.group_name, '#~' || (hashtext(g.group_name) & 255))
+          from (select tenant, group_name, count(*) as added from fresh where group_name is not null group by 1, 2) g
+         where g.added + (select count(*) from (select from "notifyq".notifications n
+                                                 where n.group_name = any(array[g.group_name]) and n.tenant = g.tenant
+                                                   and coalesce(n.id) < (select rpad(prefix, 32, '0')::uuid from clock)
+                                                 order by n.group_name, n.id limit 100) old) > 100) ->> (tenant || chr(10) || group_name), '') || case when n.user_id is null then '' else '#~u' end || case when n.templated then '#~t' else '' end
+      from (select f.*, false::int::smallint as handed_off from fresh f offset 0) n
+) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
+                                     updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until,
+                                     first_attempt_at, subqueue)
+), queued as (
+    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, status, attempt_count, claim_token, locked_by, locked_at, leased_until, first_attempt_at, subqueue)
+    select * from queued_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+select statement_timestamp(), array_agg(id), array_agg(id) filter (where false), (select rules from in_use), null,
+       pg_current_xact_id()::text::bigint
+  from fresh f;
+
 -- name: store.isLimitedSQL
 select true from "notifyq".tenant_limits where tenant in ('', $1::text) and (backlog > 0 or horizon_us > 0);
 
@@ -4439,6 +4404,10 @@ select o.at, o.what, o.actor, o.reason from "notifyq".operations o where o.job_i
 
 -- name: store.jobValuesSQL
 insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, $4::text, $5::text, $6::smallint, $7::smallint, $8::smallint, $9::text, $10::bytea, $11::text, $12::text, $13::json, $14::timestamptz, $15::text)
+on conflict (tenant, idempotency_key) do nothing returning 1;
+
+-- name: store.jobWithOptionsValuesSQL
+insert into "notifyq".notifications (id, scheduled_at, created_at, legacy, tenant, channel, priority, max_attempts, on_ambiguous, idempotency_key, request_fingerprint, recipient, recipient_key, payload, expires_at, trace_context, group_name, category, time_zone, sensitive, digest_key, digest_window_us, digest_size, user_id, templated) values ($1::uuid, $2::timestamptz, $3::timestamptz, null, $4::text, $5::text, $6::smallint, $7::smallint, $8::smallint, $9::text, $10::bytea, $11::text, $12::text, $13::json, $14::timestamptz, $15::text, $16::text, $17::text, $18::text, $19::boolean, $20::text, $21::bigint, $22::integer, $23::text, $24::boolean)
 on conflict (tenant, idempotency_key) do nothing returning 1;
 
 -- name: store.jobsByKeySQL
@@ -4584,24 +4553,7 @@ select a.class in ('timeout', 'ambiguous') and exists (select from "notifyq".not
        (select bool_or(a.effect = 'sent') as proven, coalesce(bool_or(coalesce(a.effect = 'unknown', a.class in ('ambiguous', 'timeout', 'panic', 'lease_expired'))) and bool_or(a.effect = 'sent') is not true, false) as in_doubt from "notifyq".notification_attempts a where a.id = $1) e
  where a.id = $1 order by a.redrive_count desc, a.number desc limit 1;
 
--- name: store.latestFailuresSQL[all]
-select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
-       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
-           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
-                           min(e.seconds) filter (where not k.override))
-             from (values (false, ''), (true, n.tenant)) k (override, tenant)
-            cross join lateral (
-                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
-                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
-       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000,
-       (n.withdrawn is not null
-       or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired') or (n.fallback_for is null and n.fallback_state is not distinct from 'started'), num_nonnulls(n.fallback_id, n.fallback_for) > 0,
-       case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
-       o.reason is not distinct from 'not_allowed'
-  from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit $3) o
-  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
-
--- name: store.latestFailuresSQL[tenant]
+-- name: store.latestFailuresOfTenantSQL
 select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
        o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
@@ -4618,21 +4570,22 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
   from (select x.* from "notifyq".notification_outcomes x where x.tenant = any(array[$1]) and (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.tenant desc, x.status desc, x.id desc limit $3) o
   join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
 
--- name: store.lengthSQL[recipient][all]
-with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
-select count(*) from (select from "notifyq".notifications x where (x.recipient_key, x.id) > ($8, $6) and x.recipient_key <= $8 and x.recipient_key <> '' order by x.recipient_key, x.id limit $7) t;
-
--- name: store.lengthSQL[recipient][tenant]
-with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
-select count(*) from (select from "notifyq".notifications x where x.tenant = any(array[$2]) and (x.recipient_key, x.id) > ($8, $6) and x.recipient_key <= $8 and x.recipient_key <> '' and x.tenant <> '' order by x.tenant, x.recipient_key, x.id limit $7) t;
-
--- name: store.lengthSQL[status][all]
-with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
-select count(*) from (select from "notifyq".notification_outcomes x where (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.status, x.id limit $7) t;
-
--- name: store.lengthSQL[status][tenant]
-with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
-select count(*) from (select from "notifyq".notification_outcomes x where x.tenant = any(array[$2]) and (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.tenant, x.status, x.id limit $7) t;
+-- name: store.latestFailuresSQL
+select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' then o.last_error end, o.reason, ''), $4::integer), o.finished_at,
+       o.reason in ('ambiguous', 'lease_expired'), o.last_error is not null and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000,
+       (n.withdrawn is not null
+       or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired') or (n.fallback_for is null and n.fallback_state is not distinct from 'started'), num_nonnulls(n.fallback_id, n.fallback_for) > 0,
+       case when n.fallback_id is not null then (select f.finished_at from "notifyq".notification_outcomes f where f.id = n.fallback_id) end,
+       o.reason is not distinct from 'not_allowed'
+  from (select x.* from "notifyq".notification_outcomes x where (x.status, x.id) < ($2, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.status >= $2 and x.status <> 2 order by x.status desc, x.id desc limit $3) o
+  join "notifyq".notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1);
 
 -- name: store.listEndpointsSQL
 select distinct on (w.name) w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason
@@ -4840,12 +4793,6 @@ update "notifyq".notifications n set expires_at = mine.expiry from mine where n.
 -- name: store.markHighPrioritySQL
 insert into "notifyq".channel_states (channel, urgent_at) values ($1, statement_timestamp())
 on conflict (channel) do update set urgent_at = excluded.urgent_at;
-
--- name: store.markOverdueSQL
-with mark as materialized (
-    select 'request_events overdue ' || floor(extract(epoch from statement_timestamp()) / 60)::bigint as name where exists (select from "notifyq".worker_options w where w.name = 'request_events')
-)
-insert into "notifyq".worker_options (name) select name from mark on conflict do nothing;
 
 -- name: store.markedJobsSQL
 select q.id from "notifyq".notification_queue q where q.cancel_reason is not null and q.status + 0 = 0
@@ -5315,33 +5262,6 @@ on conflict (channel) do update set paused_at = excluded.paused_at where c.pause
 -- name: store.pausedChannelsSQL
 select c.channel from "notifyq".channel_states c where c.paused_at is not null order by c.channel;
 
--- name: store.pinSQL
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true);
-
--- name: store.pinnedAsyncPrelude.before17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true);
-
--- name: store.pinnedAsyncPrelude.since17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('synchronous_commit', 'off', true), set_config('transaction_timeout', '0', true);
-
--- name: store.pinnedPrelude.before17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
-                          else current_setting('synchronous_commit') end, true);
-
--- name: store.pinnedPrelude.since17
-select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
-       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
-                          else current_setting('synchronous_commit') end, true), set_config('transaction_timeout', '0', true);
-
 -- name: store.placeDigestsSQL
 update "notifyq".notification_queue q set next_attempt_at = d.due
   from unnest($1::uuid[], $2::timestamptz[]) as d(id, due) where q.id = any(array[d.id]);
@@ -5503,6 +5423,15 @@ delete from "notifyq".bounce_counts c using old
  where c.tenant = any(array[old.tenant]) and c.hour = old.hour and c.channel = old.channel and c.group_name = old.group_name
    and c.category = old.category and c.shard = old.shard;
 
+-- name: store.pruneCursorsSQL
+with old as materialized (
+    select o.channel, o.priority, o.marked_at, o.id from "notifyq".claim_marks o
+     where o.marked_at < statement_timestamp() - interval '1 minute' limit $1
+)
+delete from "notifyq".claim_marks m using old o
+ where (m.channel, m.priority, m.marked_at, m.id) >= (o.channel, o.priority, o.marked_at, o.id)
+   and (m.channel, m.priority, m.marked_at, m.id) <= (o.channel, o.priority, o.marked_at, o.id);
+
 -- name: store.pruneDeliveriesSQL
 with mine as materialized (
     select e.id, coalesce(e.published_at, e.parked_at) as ended_at from "notifyq".webhook_deliveries e
@@ -5554,15 +5483,6 @@ with old as materialized (
 delete from "notifyq".holds h using old g
  where h.channel = g.channel and h.open = g.open and h.kind = g.kind and h.tenant = any(array[g.tenant])
    and h.destination = g.destination and h.recipient = g.recipient and h.provider = g.provider;
-
--- name: store.pruneMarksSQL
-with old as materialized (
-    select o.channel, o.priority, o.marked_at, o.id from "notifyq".claim_marks o
-     where o.marked_at < statement_timestamp() - interval '1 minute' limit $1
-)
-delete from "notifyq".claim_marks m using old o
- where (m.channel, m.priority, m.marked_at, m.id) >= (o.channel, o.priority, o.marked_at, o.id)
-   and (m.channel, m.priority, m.marked_at, m.id) <= (o.channel, o.priority, o.marked_at, o.id);
 
 -- name: store.pruneOutcomesSQL
 with old as materialized (
@@ -6265,6 +6185,60 @@ select r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_k
        r.changed_by, r.changed_for, r.passed, r.missed, case when r.per_second > 0 then greatest(coalesce(r.filtered_not_before, r.not_before), r.catch_up_until) end,
        r.created_since, r.created_before, coalesce(r.error_contains, '') from "notifyq".redrives r where r.id = $1 and ($2::text is null or r.owner = $2);
 
+-- name: store.redriveByKey.find
+with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
+    select x.id from "notifyq".notifications x where (x.recipient_key, x.id) > ($8, $6) and x.recipient_key <= $8 and x.recipient_key <> '' order by x.recipient_key, x.id limit $7
+)
+select (select count(*) from page), (select max(id::text)::uuid from page),
+       array(select page.id
+               from page
+              cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
+                                   where o.id = page.id and
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
+                                           where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
+       and ($5::timestamptz is null or o.finished_at >= $5)
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) found
+              order by page.id);
+
+-- name: store.redriveByKey.length
+with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
+select count(*) from (select from "notifyq".notifications x where (x.recipient_key, x.id) > ($8, $6) and x.recipient_key <= $8 and x.recipient_key <> '' order by x.recipient_key, x.id limit $7) t;
+
+-- name: store.redriveByStatus.find
+with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
+    select x.id from "notifyq".notification_outcomes x where (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.status, x.id limit $7
+)
+select (select count(*) from page), (select max(id::text)::uuid from page),
+       array(select page.id
+               from page
+              cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
+                                   where o.id = page.id and
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
+                                           where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
+       and ($5::timestamptz is null or o.finished_at >= $5)
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) found
+              order by page.id);
+
+-- name: store.redriveByStatus.length
+with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
+select count(*) from (select from "notifyq".notification_outcomes x where (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.status, x.id limit $7) t;
+
 -- name: store.redriveEventSQL
 with back as (
     update "notifyq".outbox_events e
@@ -6593,6 +6567,60 @@ with shared_clock as materialized (select statement_timestamp() as now), chosen 
     select * from operation_rows where not exists (select from "notifyq".schema_version limit 0)
     )
 select count(*) from gone;
+
+-- name: store.redriveTenantByKey.find
+with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
+    select x.id from "notifyq".notifications x where x.tenant = any(array[$2]) and (x.recipient_key, x.id) > ($8, $6) and x.recipient_key <= $8 and x.recipient_key <> '' and x.tenant <> '' order by x.tenant, x.recipient_key, x.id limit $7
+)
+select (select count(*) from page), (select max(id::text)::uuid from page),
+       array(select page.id
+               from page
+              cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
+                                   where o.id = page.id and
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
+                                           where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
+       and ($5::timestamptz is null or o.finished_at >= $5)
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) found
+              order by page.id);
+
+-- name: store.redriveTenantByKey.length
+with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
+select count(*) from (select from "notifyq".notifications x where x.tenant = any(array[$2]) and (x.recipient_key, x.id) > ($8, $6) and x.recipient_key <= $8 and x.recipient_key <> '' and x.tenant <> '' order by x.tenant, x.recipient_key, x.id limit $7) t;
+
+-- name: store.redriveTenantByStatus.find
+with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text), page as materialized (
+    select x.id from "notifyq".notification_outcomes x where x.tenant = any(array[$2]) and (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.tenant, x.status, x.id limit $7
+)
+select (select count(*) from page), (select max(id::text)::uuid from page),
+       array(select page.id
+               from page
+              cross join lateral (select from "notifyq".notification_outcomes o join "notifyq".notifications n on n.id = any(array[o.id])
+                                   where o.id = page.id and
+       o.status + 0 = $1 and o.status + 0 in (3, 4) and ($2::text is null or o.tenant is not distinct from $2)
+       and ($3::text[] is null or exists (select from unnest($3::text[], $4::text[]) k(key, channel)
+                                           where k.key = n.recipient_key and (k.channel = '' or k.channel = n.channel)))
+       and ($5::timestamptz is null or o.finished_at >= $5)
+       and o.reason is distinct from 'expired' and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+           select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
+                           min(e.seconds) filter (where not k.override))
+             from (values (false, ''), (true, n.tenant)) k (override, tenant)
+            cross join lateral (
+                select e.expire_after_seconds as seconds, (e.rules ->> 'essential' = 'true') is true as essential from "notifyq".category_policies e
+                 where e.override = k.override and e.tenant = k.tenant collate "C" and e.category = n.category collate "C" offset 0) e) end * interval '1 second') > statement_timestamp(), true)
+       and n.erased_at is null and n.sensitive is null and n.withdrawn is null and not (n.fallback_for is null and n.fallback_state is not distinct from 'started') and o.redrive_count < 1000 offset 0) found
+              order by page.id);
+
+-- name: store.redriveTenantByStatus.length
+with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)
+select count(*) from (select from "notifyq".notification_outcomes x where x.tenant = any(array[$2]) and (x.status, x.id) > ($1, $6) and x.status <= $1 and x.status <> 2 order by x.tenant, x.status, x.id limit $7) t;
 
 -- name: store.redrivesSQL
 select r.id, r.owner, r.status, r.tenant, coalesce(r.channel, ''), r.recipient_keys, r.recipient_channels, r.ended_since, r.ended_before,
@@ -7282,7 +7310,7 @@ select set_config('datestyle', current_setting('notifyq.datestyle'), true),
        set_config('bytea_output', current_setting('notifyq.bytea_output'), true),
        set_config('array_nulls', current_setting('notifyq.array_nulls'), true);
 
--- name: store.restorePinnedSQL
+-- name: store.restoreSettingsSQL
 select num_nonnulls(set_config('enable_seqscan', k[1], true), set_config('enable_bitmapscan', k[2], true),
        set_config('enable_hashjoin', k[3], true), set_config('enable_mergejoin', k[4], true), set_config('jit', k[5], true),
        set_config('enable_sort', k[6], true), set_config('enable_incremental_sort', k[7], true), set_config('plan_cache_mode', k[8], true),
@@ -7290,28 +7318,7 @@ select num_nonnulls(set_config('enable_seqscan', k[1], true), set_config('enable
        set_config('notifyq.kept', array_to_string(k[12:], '|'), true))
   from string_to_array(current_setting('notifyq.kept'), '|') k;
 
--- name: store.resultsSQL[all]
-select n.channel, count(*) filter (where o.status = 2),
-       count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
-       count(*) filter (where o.status in (3, 4)),
-       count(*) filter (where o.status in (3, 4) and (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
-       count(*) filter (where strpos(o.warning, 'the unsubscribe placeholder was sent as text, because no policy enables links for this job') > 0),
-       count(*) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
-       coalesce(max(o.warning) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), ''),
-       count(*) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
-       coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
-       count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
-       coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
-  from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
-  left join "notifyq".notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
-    on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
-       or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
-   and o.reason is distinct from 'not_allowed'
- where $1::text is null or n.tenant = $1
- group by n.channel;
-
--- name: store.resultsSQL[tenant]
+-- name: store.resultsOfTenantSQL
 select n.channel, count(*) filter (where o.status = 2),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        count(*) filter (where o.status in (3, 4)),
@@ -7324,6 +7331,27 @@ select n.channel, count(*) filter (where o.status = 2),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
   from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
+  left join "notifyq".notification_queue q on q.id = any(array[n.id])
+  left join lateral (select o.status, o.reason, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
+    on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
+       or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
+   and o.reason is distinct from 'not_allowed'
+ where $1::text is null or n.tenant = $1
+ group by n.channel;
+
+-- name: store.resultsSQL
+select n.channel, count(*) filter (where o.status = 2),
+       count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
+       count(*) filter (where o.status in (3, 4)),
+       count(*) filter (where o.status in (3, 4) and (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
+       count(*) filter (where strpos(o.warning, 'the unsubscribe placeholder was sent as text, because no policy enables links for this job') > 0),
+       count(*) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
+       coalesce(max(o.warning) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), ''),
+       count(*) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
+       coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
+       count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
+       coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
+  from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
   left join "notifyq".notification_queue q on q.id = any(array[n.id])
   left join lateral (select o.status, o.reason, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
@@ -7540,6 +7568,38 @@ update "notifyq".tenant_endpoints
 
 -- name: store.scanContentsSQL
 select c.id, c.hash, octet_length(c.data) from "notifyq".contents c where c.id > $1 order by c.id limit $2;
+
+-- name: store.scanPartitionsSQL
+with recursive newest as materialized (
+    select q.tenant, q.subqueue, q.next_attempt_at
+      from "notifyq".notification_queue q
+     where q.status = 0 and q.channel = $1 and q.priority = $2 and q.next_attempt_at between $7 and statement_timestamp()
+       and not exists (select from "notifyq".channel_states c where c.channel between split_part($1::text, '.', 1) and $1::text and starts_with($1::text || '.', c.channel || '.') and c.paused_at is not null offset 0)
+     order by q.next_attempt_at desc
+     limit $3::int
+), walk(tenant, subqueue, last_at, step) as (
+    select $4::text collate "C", $5::text collate "C", null::timestamptz, 0 where (select count(*) from newest) = $3::int
+    union all
+    select f.tenant, f.subqueue, f.next_attempt_at, w.step + 1
+      from walk w
+     cross join lateral (
+         select q.tenant, q.subqueue, q.next_attempt_at
+           from "notifyq".notification_queue q
+          where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) < ($1 || chr($2) || w.tenant || chr(1) || w.subqueue) and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) > $1 || chr($2) and q.next_attempt_at >= $7
+          order by (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) desc, q.next_attempt_at desc
+          limit 1) f
+     where w.step < $6::int
+)
+select n.tenant, n.subqueue, max(n.next_attempt_at), false from newest n group by n.tenant, n.subqueue
+union all
+select f.tenant, f.subqueue, f.newest, f.step = $6::int
+  from (select w.tenant, w.subqueue, w.step,
+               case when w.last_at <= statement_timestamp() then w.last_at
+                    else (select q.next_attempt_at from "notifyq".notification_queue q
+                           where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = ($1 || chr($2) || w.tenant || chr(1) || w.subqueue) and q.next_attempt_at between $7 and statement_timestamp()
+                           order by q.next_attempt_at desc limit 1) end as newest
+          from walk w where w.step > 0 offset 0) f
+ where f.newest is not null or f.step = $6::int;
 
 -- name: store.schedulingLimitsSQL
 select t.tenant, statement_timestamp(), l.horizon_us, l.room + case when l.backlog_full then 0 else $2::int end, l.reserve
@@ -8235,38 +8295,6 @@ select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
        s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '') from "notifyq".suppressions s where s.address_hash = any($1::bigint[]) and coalesce(s.expires_at, 'infinity') > statement_timestamp();
 
--- name: store.surveySQL
-with recursive newest as materialized (
-    select q.tenant, q.subqueue, q.next_attempt_at
-      from "notifyq".notification_queue q
-     where q.status = 0 and q.channel = $1 and q.priority = $2 and q.next_attempt_at between $7 and statement_timestamp()
-       and not exists (select from "notifyq".channel_states c where c.channel between split_part($1::text, '.', 1) and $1::text and starts_with($1::text || '.', c.channel || '.') and c.paused_at is not null offset 0)
-     order by q.next_attempt_at desc
-     limit $3::int
-), walk(tenant, subqueue, last_at, step) as (
-    select $4::text collate "C", $5::text collate "C", null::timestamptz, 0 where (select count(*) from newest) = $3::int
-    union all
-    select f.tenant, f.subqueue, f.next_attempt_at, w.step + 1
-      from walk w
-     cross join lateral (
-         select q.tenant, q.subqueue, q.next_attempt_at
-           from "notifyq".notification_queue q
-          where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) < ($1 || chr($2) || w.tenant || chr(1) || w.subqueue) and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) > $1 || chr($2) and q.next_attempt_at >= $7
-          order by (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) desc, q.next_attempt_at desc
-          limit 1) f
-     where w.step < $6::int
-)
-select n.tenant, n.subqueue, max(n.next_attempt_at), false from newest n group by n.tenant, n.subqueue
-union all
-select f.tenant, f.subqueue, f.newest, f.step = $6::int
-  from (select w.tenant, w.subqueue, w.step,
-               case when w.last_at <= statement_timestamp() then w.last_at
-                    else (select q.next_attempt_at from "notifyq".notification_queue q
-                           where q.locked_at is null and (q.channel || chr(q.priority) || q.tenant || chr(1) || q.subqueue) = ($1 || chr($2) || w.tenant || chr(1) || w.subqueue) and q.next_attempt_at between $7 and statement_timestamp()
-                           order by q.next_attempt_at desc limit 1) end as newest
-          from walk w where w.step > 0 offset 0) f
- where f.newest is not null or f.step = $6::int;
-
 -- name: store.sweepGroupSQL
 select * from "notifyq".sweep_group($1, $2, $3);
 
@@ -8514,16 +8542,7 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
        case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,
        l.options::text from "notifyq".tenant_limits l where l.tenant = any($1::text[]);
 
--- name: store.tenantProvidersSQL[all]
-select j.provider
-  from (select x.id, x.tenant, x.channel from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $3) x
- cross join lateral (select o.provider from "notifyq".notification_outcomes o where o.id = x.id
-                     union all
-                     select q.provider from "notifyq".notification_queue q where q.id = x.id limit 1) j
- where x.tenant = $1 and x.channel = $2 and j.provider <> ''
- limit $4;
-
--- name: store.tenantProvidersSQL[tenant]
+-- name: store.tenantProvidersSQL
 select j.provider
   from (select x.id, x.tenant, x.channel from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $3) x
  cross join lateral (select o.provider from "notifyq".notification_outcomes o where o.id = x.id
@@ -8532,30 +8551,7 @@ select j.provider
  where x.tenant = $1 and x.channel = $2 and j.provider <> ''
  limit $4;
 
--- name: store.tenantStatsSQL[all]
-with live as (
-    select count(*) filter (where tenant = $1 and status = 0) as pending,
-           count(*) filter (where tenant = $1 and status = 1) as processing, count(*) >= $2 as at_all,
-           min(next_attempt_at) filter (where tenant = $1 and status = 0 and next_attempt_at <= statement_timestamp() and next_attempt_at > '-infinity'
-                and not (channel || '.') like any(array(select replace(c.channel, '_', chr(92) || '_') || '.%' from "notifyq".channel_states c where c.paused_at is not null))) as first_due
-      from (select x.tenant, x.status, x.next_attempt_at, x.channel from "notifyq".notification_queue x limit $2) t
-), ended as (
-    select s.status, (select count(*) from (select from "notifyq".notification_outcomes o
-                       where o.tenant = $1 and o.status = s.status and o.status <> 2 limit $2) t) as total
-      from unnest(array[3, 4, 5]::smallint[]) as s(status)
-), latest as materialized (
-    select id, tenant from (select x.id, x.tenant from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $3) t
-)
-select 0::smallint, pending, at_all,
-       coalesce((extract(epoch from statement_timestamp() - first_due) * 1000000)::bigint, 0) from live
-union all select 1::smallint, processing, at_all, 0 from live
-union all select status, total, total >= $2, 0 from ended
-union all
-select 2::smallint, (select count(*) from latest l cross join lateral (
-           select from "notifyq".notification_outcomes o where o.id = l.id and l.tenant = $1 and o.status = 2 offset 0) o),
-       (select count(*) from latest) >= $3, 0;
-
--- name: store.tenantStatsSQL[tenant]
+-- name: store.tenantStatsSQL
 with live as (
     select count(*) filter (where tenant = $1 and status = 0) as pending,
            count(*) filter (where tenant = $1 and status = 1) as processing, count(*) >= $2 as at_all,
@@ -8641,14 +8637,6 @@ select s.id from unnest($1::uuid[]) x (id) join "notifyq".suppressions s on s.id
 -- name: store.unhashedSQL
 select set_config('enable_nestloop', 'on', true), set_config('enable_hashjoin', 'off', true),
        set_config('enable_indexscan', 'on', true);
-
--- name: store.unpinnedPrelude.before17
-select set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
-                          else current_setting('synchronous_commit') end, true);
-
--- name: store.unpinnedPrelude.since17
-select set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
-                          else current_setting('synchronous_commit') end, true), set_config('transaction_timeout', '0', true);
 
 -- name: store.unreadableEndpointsSQL
 with waiting as materialized (
@@ -8808,6 +8796,18 @@ select statement_timestamp(), pg_catalog.pg_is_in_recovery() or current_setting(
                 and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
               order by 1);
 
+-- name: store.writePrelude.before17
+select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+                          else current_setting('synchronous_commit') end, true);
+
+-- name: store.writePrelude.since17
+select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+                          else current_setting('synchronous_commit') end, true), set_config('transaction_timeout', '0', true);
+
 -- name: store.writeProcessSQL
 insert into "notifyq".processes (id, role, name, settings) values ($1::uuid, $2::text, $3::text, $4::text::jsonb)
 on conflict (id) do update set seen_at = excluded.seen_at;
@@ -8834,17 +8834,17 @@ on conflict (tenant, ref, channel, canonical) do update
        registered_at = case when excluded.device or c.device or c.removed_at is not null then excluded.registered_at else c.registered_at end
 returning 1;
 
--- name: users.addMarksSQL
-insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
-select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at::timestamptz, x.due_at::timestamptz
-  from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
-on conflict (tenant, ref, key) do nothing;
-
--- name: users.addNewMarksSQL
+-- name: users.addNewTombstonesSQL
 insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
 select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at::timestamptz, x.due_at::timestamptz
   from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
 on conflict (tenant, ref, key) do nothing returning true;
+
+-- name: users.addTombstonesSQL
+insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)
+select $1::text, x.ref::uuid, x.key, x.ref::uuid, ''::text, ''::bytea, x.due_at::timestamptz, x.due_at::timestamptz
+  from unnest($2::text[], $3::text[], $4::text[]) x (ref, key, due_at)
+on conflict (tenant, ref, key) do nothing;
 
 -- name: users.addVersionSQL
 insert into "notifyq".user_notices (tenant, ref, key, id, category, fingerprint, created_at, due_at)

@@ -17,9 +17,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 )
 
@@ -68,12 +66,10 @@ func statementsFile(t *testing.T) string {
 	for name, text := range lockStatements(source["users"].constant("sharedLockSQL")) {
 		texts[name] = plain.expander.Replace(text)
 	}
-	names := registeredNames(t, source["store"])
-	onCitus := renderedStatements(citus, names)
-	for name, text := range renderedStatements(plain, names) {
-		texts[name] = text
-		if onCitus[name] != text {
-			texts[name+" on Citus"] = onCitus[name]
+	for st, name := range registeredNames(t, source["store"]) {
+		texts["store."+name] = plain.sql(st)
+		if citus.sql(st) != plain.sql(st) {
+			texts["store."+name+" on Citus"] = citus.sql(st)
 		}
 	}
 
@@ -89,49 +85,15 @@ func statementsFile(t *testing.T) string {
 func lockStatements(lock string) map[string]string {
 	return map[string]string{
 		"users.sharedLockSQL":                   `select ` + lock,
-		"users.sharedLockSQL with database/sql": unitSettingsSQL + lock + `, ` + keepAndPinSQL,
+		"users.sharedLockSQL with database/sql": unitSettingsSQL + lock + `, ` + saveAndForceSettingsSQL,
 	}
-}
-
-// renderedStatements returns the statements that depend on the store's server.
-func renderedStatements(s *Store, names map[statement]string) map[string]string {
-	all := map[string]string{}
-	for st, name := range names {
-		all["store."+name] = s.sql(st)
-	}
-	text := func(sql string, _ []any) string { return sql }
-	for scope, tenant := range map[string]*string{"all": nil, "tenant": new("any")} {
-		for name, sql := range map[string]string{
-			"channelsSQL":       text(s.channels(tenant)),
-			"resultsSQL":        s.resultsText(tenant),
-			"latestFailuresSQL": text(s.latestFailures(tenant, 0, 0)),
-			"findMatchingSQL":   text(s.chosen(&Choice{Bulk: Bulk{Tenant: tenant}}, time.Time{}, uuid.Nil, 0)),
-			"formsSQL":          text(s.forms(tenant, nil, nil, false, 0)),
-			"formsSQL[address]": s.addressForms(tenant),
-		} {
-			all["store."+name+"["+scope+"]"] = sql
-		}
-		for by, scan := range map[string]indexScan{"status": endedAs(tenant, "$2", "$1"), "recipient": jobsTo(tenant, "$2", "$8")} {
-			for name, sql := range map[string]string{"findRedrivableSQL": findRedrivableSQL, "lengthSQL": lengthSQL} {
-				all["store."+name+"["+by+"]["+scope+"]"] = text(s.bulk(sql, &Bulk{}, redriveScan{indexScan: scan}, uuid.Nil, 0))
-			}
-		}
-	}
-	for scope, tenant := range map[string]string{"all": "", "tenant": "any"} {
-		all["store.tenantProvidersSQL["+scope+"]"] = s.tenantProvidersText(tenant)
-		all["store.tenantStatsSQL["+scope+"]"] = s.tenantStatsText(tenant)
-	}
-	for _, table := range []string{"outbox_events", "webhook_deliveries"} {
-		all["store.formsSQL["+table+"]"] = s.eventForms("@" + table)
-	}
-	return all
 }
 
 // memberNames names the registered statements that have no variable of their own.
 func memberNames() map[statement]string {
 	names := map[statement]string{}
 	for kind, st := range insertOneSQL {
-		names[st] = fmt.Sprintf("insertOneSQL[tenant=%t,gated=%t]", kind.tenant, kind.gated)
+		names[st] = fmt.Sprintf("insertOneSQL[tenant=%t,hasOptions=%t]", kind.tenant, kind.hasOptions)
 	}
 	for name, scan := range map[string]deliveryScan{
 		"allDeliveries": allDeliveries, "tenantDeliveries": tenantDeliveries, "groupDeliveries": groupDeliveries,
@@ -145,6 +107,13 @@ func memberNames() map[statement]string {
 	} {
 		names[erasure.outbox] = name + ".outbox"
 		names[erasure.deliveries] = name + ".deliveries"
+	}
+	for name, scan := range map[string]redriveScan{
+		"redriveByStatus": redriveByStatus, "redriveTenantByStatus": redriveTenantByStatus,
+		"redriveByKey": redriveByKey, "redriveTenantByKey": redriveTenantByKey,
+	} {
+		names[scan.find] = name + ".find"
+		names[scan.length] = name + ".length"
 	}
 	declared := []statement{purgeDeliveriesSQL, purgeUnmatchedReportsSQL, purgeSuppressionsSQL, purgeContentsSQL}
 	for _, step := range purgeSteps {
