@@ -12,10 +12,10 @@ func TestAdmissionExpiresAfterSlack(t *testing.T) {
 	j := jobOf("A", 2)
 	j.channel = &channelState{slack: 40 * time.Millisecond}
 	now := time.Now()
-	require.True(t, j.needsStarter(now))
+	require.True(t, j.needsStarterLocked(now))
 	j.admittedAt = now
-	require.False(t, j.needsStarter(now.Add(40*time.Millisecond)))
-	require.True(t, j.needsStarter(now.Add(41*time.Millisecond)))
+	require.False(t, j.needsStarterLocked(now.Add(40*time.Millisecond)))
+	require.True(t, j.needsStarterLocked(now.Add(41*time.Millisecond)))
 }
 
 // rateLimitedJobs has one slot and, in each channel, waiting jobs of each priority. startsPerWindow sets the recent

@@ -18,7 +18,7 @@ const (
 	high
 )
 
-// channelState holds one channel's jobs, slots and providers. It is part of claimedJobs and shares its lock.
+// channelState holds one channel's jobs, slots and providers.
 type channelState struct {
 	ChannelConfig
 	share     share

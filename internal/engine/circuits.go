@@ -42,7 +42,7 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerU
 		}
 		v.Verdict = j.provider.breaker.Failed(&call, f)
 	}
-	v.events, v.surplus = ch.circuitEvents(j.provider), cj.recheck(ch, now)
+	v.events, v.surplus = ch.circuitEvents(j.provider), cj.recheckLocked(ch, now)
 	return v
 }
 
@@ -222,7 +222,7 @@ func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provide
 	cj, sent := c.e.jobs, time.Now()
 	cj.mu.Lock()
 	heldPartitions := ch.heldPartitions(p, sent)
-	changes, needed := p.breaker.Changes(cj.probeDemand(ch, heldPartitions, sent), sent)
+	changes, needed := p.breaker.Changes(cj.probeDemandLocked(ch, heldPartitions, sent), sent)
 	changes.Provider = p.Name
 	ch.markFailedOver(p, changes.Opened, sent)
 	ch.markFailedOver(p, changes.Renewed, sent)

@@ -12,6 +12,15 @@ import (
 
 // claimedJobs holds every job from its claim until its outcome is recorded. This file has the changes of a job's state.
 // plan.go and prefetch.go decide what to claim next, and slots.go what to start next.
+//
+// # Locking
+//
+// The caller of a method whose name ends in Locked must hold mu, and that includes such methods of Job. The other methods
+// of claimedJobs take mu themselves if they need it.
+//
+// The same lock guards the types that are reachable only through claimedJobs: its parts below, channelState, priorityState,
+// partitions, provider and whatever they contain. All their methods need it, so their names have no suffix. Only atomic
+// fields, fields that never change and fields that only the claimer uses are accessed without it.
 type claimedJobs struct {
 	mu             sync.Mutex
 	channels       []*channelState
@@ -80,6 +89,7 @@ func (cj *claimedJobs) requestClaim() {
 	cj.wakeClaimer()
 }
 
+// wakeClaimer never blocks, and may be called with or without the lock.
 func (cj *claimedJobs) wakeClaimer() { signal(cj.kick) }
 
 // stall stops or resumes claiming while outcomes can't be written.
@@ -98,8 +108,8 @@ func (cj *claimedJobs) restricted(ch *channelState) bool {
 	return ch.restricted()
 }
 
-// add queues a channel's claimed jobs, given in start order, and returns the jobs to release. The caller holds the lock.
-func (cj *claimedJobs) add(ch *channelState, jobs []*Job, now time.Time) (surplus []*Job) {
+// addLocked queues a channel's claimed jobs, given in start order, and returns the jobs to release.
+func (cj *claimedJobs) addLocked(ch *channelState, jobs []*Job, now time.Time) (surplus []*Job) {
 	for _, j := range jobs {
 		cj.all[j] = struct{}{}
 		cj.memory.attach(j)
@@ -117,10 +127,10 @@ func (cj *claimedJobs) add(ch *channelState, jobs []*Job, now time.Time) (surplu
 	if slices.ContainsFunc(jobs, (*Job).stopped) {
 		ch.noteStopped(jobs, now)
 	}
-	return cj.enqueue(ch, jobs, now)
+	return cj.enqueueLocked(ch, jobs, now)
 }
 
-func (cj *claimedJobs) reserveCapacity(ch *channelState, jobs int) {
+func (cj *claimedJobs) reserveCapacityLocked(ch *channelState, jobs int) {
 	ch.claimed += jobs
 	cj.reservedCapacity += jobs
 }
@@ -130,7 +140,7 @@ func (cj *claimedJobs) begin(now time.Time, jobs ...*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, j := range jobs {
-		j.begin(now)
+		j.beginLocked(now)
 	}
 }
 
@@ -146,22 +156,22 @@ func (cj *claimedJobs) setPreparing(jobs []*Job, preparing bool) {
 func (cj *claimedJobs) finish(j *Job, now time.Time) (next *Job, direct bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	cj.returnSlot(j)
+	cj.returnSlotLocked(j)
 	j.channel.deliveries.add(now)
-	return cj.takeNext(now)
+	return cj.takeNextLocked(now)
 }
 
 func (cj *claimedJobs) finishInBatch(j *Job, now time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	cj.returnSlot(j)
+	cj.returnSlotLocked(j)
 	j.channel.deliveries.add(now)
 }
 
 // finishStarting returns the slot of a job that has not started. The job is kept until its outcome is recorded.
 func (cj *claimedJobs) finishStarting(j *Job) {
 	cj.mu.Lock()
-	cj.returnSlot(j)
+	cj.returnSlotLocked(j)
 	cj.mu.Unlock()
 }
 
@@ -180,9 +190,9 @@ func (cj *claimedJobs) withdraw(j *Job) bool {
 func (cj *claimedJobs) drop(j *Job) {
 	cj.mu.Lock()
 	if j.state == starting {
-		cj.returnSlot(j)
+		cj.returnSlotLocked(j)
 	}
-	cj.forget(j)
+	cj.forgetLocked(j)
 	cj.mu.Unlock()
 }
 
@@ -191,7 +201,7 @@ func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 	cj.mu.Lock()
 	for i := range jobs {
 		o := &jobs[i]
-		cj.forget(o.job)
+		cj.forgetLocked(o.job)
 		if (o.kind == released || o.kind == retried) && o.decision.Delay == 0 {
 			o.job.channel.rewind(o.job)
 		}
@@ -200,7 +210,7 @@ func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 	cj.wakeClaimer()
 }
 
-func (cj *claimedJobs) forget(j *Job) {
+func (cj *claimedJobs) forgetLocked(j *Job) {
 	if _, ok := cj.all[j]; ok {
 		delete(cj.all, j)
 		cj.memory.detach(j)
@@ -214,7 +224,7 @@ func (cj *claimedJobs) forget(j *Job) {
 // overdue lists running jobs that should have returned a while ago.
 func (cj *claimedJobs) overdue(now time.Time, grace func(*channelState) time.Duration) []*Job {
 	return cj.pick(func(j *Job) bool {
-		return j.state == running && j.overran(now) > grace(j.channel)
+		return j.state == running && j.overranLocked(now) > grace(j.channel)
 	})
 }
 
@@ -223,7 +233,7 @@ func (cj *claimedJobs) overdue(now time.Time, grace func(*channelState) time.Dur
 func (cj *claimedJobs) abandon(j *Job) (waiting []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	cj.returnSlot(j)
+	cj.returnSlotLocked(j)
 	if j.leadsCall() {
 		j.channel.abandoned++
 	}
@@ -280,12 +290,12 @@ func (cj *claimedJobs) takeWaiting() []*Job {
 // dropRunning abandons a running job at the end of a drain.
 func (cj *claimedJobs) dropRunning(j *Job) {
 	cj.mu.Lock()
-	cj.returnSlot(j)
-	cj.forget(j)
+	cj.returnSlotLocked(j)
+	cj.forgetLocked(j)
 	cj.mu.Unlock()
 }
 
-// pick returns the jobs that match choose, ordered by claim time.
+// pick returns the jobs that match choose, ordered by claim time. It calls choose with the lock held.
 func (cj *claimedJobs) pick(choose func(*Job) bool) []*Job {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
@@ -299,6 +309,7 @@ func (cj *claimedJobs) pick(choose func(*Job) bool) []*Job {
 	return jobs
 }
 
+// filter returns the given jobs that match ok. It calls ok with the lock held.
 func (cj *claimedJobs) filter(jobs []*Job, ok func(j *Job) bool) (found []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
@@ -310,8 +321,8 @@ func (cj *claimedJobs) filter(jobs []*Job, ok func(j *Job) bool) (found []*Job) 
 	return found
 }
 
-// order sorts jobs by priority, then by due time.
-func (cj *claimedJobs) order(x, y *Job) int {
+// byPriorityAndDueTime sorts jobs in the order in which they should start.
+func byPriorityAndDueTime(x, y *Job) int {
 	return cmp.Or(cmp.Compare(y.Priority, x.Priority), x.NextAttemptAt.Compare(y.NextAttemptAt), bytes.Compare(x.ID[:], y.ID[:]))
 }
 
@@ -357,7 +368,7 @@ func (cj *claimedJobs) unscreened(n int) []*Job {
 		}
 	}
 	cj.mu.Unlock()
-	slices.SortFunc(jobs, cj.order)
+	slices.SortFunc(jobs, byPriorityAndDueTime)
 	return jobs[:min(n, len(jobs))]
 }
 
@@ -391,14 +402,14 @@ func (cj *claimedJobs) waitingAhead(n int, now time.Time, within func(*channelSt
 				for _, j := range q.first(min(ceilDiv(starts, len(queues)-i), n-len(jobs))) {
 					starts--
 					if wanted(j) && j.AttemptCount == 1 && j.RedriveCount == 0 &&
-						!j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.needsLeaseCheck(now) {
+						!j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.needsLeaseCheckLocked(now) {
 						jobs = append(jobs, j)
 					}
 				}
 			}
 		}
 	}
-	slices.SortFunc(jobs, cj.order) // only a recipient's first job across all channels is checked
+	slices.SortFunc(jobs, byPriorityAndDueTime) // only a recipient's first job across all channels is checked
 	return jobs
 }
 

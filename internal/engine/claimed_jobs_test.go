@@ -25,7 +25,7 @@ func newTestJobs(concurrency, batch int, channels ...ChannelConfig) *claimedJobs
 // put adds jobs as a claim would, and returns those that are to be released.
 func (cj *claimedJobs) put(jobs []*Job, now time.Time) (surplus []*Job) {
 	for _, ch := range cj.channels {
-		surplus = append(surplus, cj.add(ch, ofChannel(jobs, ch.Channel), now)...)
+		surplus = append(surplus, cj.addLocked(ch, ofChannel(jobs, ch.Channel), now)...)
 	}
 	return surplus
 }

@@ -277,7 +277,7 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, full bool) ([]
 		j.unresolved = j.User != "" && c.e.cfg.Hooks().Has(j.Hooks())
 		j.dueFor = startDelay(c.dbTime.Sub(j.NextAttemptAt), j.claimedAt.Sub(c.localTime))
 	}
-	slices.SortFunc(jobs, c.e.jobs.order)
+	slices.SortFunc(jobs, byPriorityAndDueTime)
 	return jobs, lock, nil
 }
 

@@ -95,7 +95,7 @@ func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.In
 		}
 	}
 	started := newJobs(rows, h.To.Claimant, h.sent)
-	slices.SortFunc(started, h.e.jobs.order)
+	slices.SortFunc(started, byPriorityAndDueTime)
 	h.e.counts.claimed.Add(int64(len(started)))
 	h.e.releaseSurplus(h.e.jobs.endHandoff(started, h.reserved, time.Now()))
 	h.e.startRunners()
@@ -121,22 +121,22 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 	if cj.draining || cj.stalled {
 		return nil
 	}
-	cj.fitBatch(now)
+	cj.fitBatchLocked(now)
 	reserved := make(map[string]int, len(wanted))
 	for channel, n := range wanted {
 		ch := cj.byChannel[channel]
-		if ch == nil || ch.backlog > 0 || ch.stuck() || ch.restricted() || ch.sendRate.limited() || !cj.canStartPromptly(ch, n, now) {
+		if ch == nil || ch.backlog > 0 || ch.stuck() || ch.restricted() || ch.sendRate.limited() || !cj.canStartPromptlyLocked(ch, n, now) {
 			continue
 		}
 		if slices.ContainsFunc([]int{low, normal, high}, ch.hasLimitedTenant) { // a new job could overtake the waiting ones
 			continue
 		}
 		// Leave half for claims, because an insert can block, for example on a connection.
-		if n > cj.capacityFor(ch) || ch.handedOff+n > (ch.share.maxClaimed+1)/2 {
+		if n > cj.capacityForLocked(ch) || ch.handedOff+n > (ch.share.maxClaimed+1)/2 {
 			continue
 		}
 		ch.handedOff += n
-		cj.reserveCapacity(ch, n)
+		cj.reserveCapacityLocked(ch, n)
 		reserved[channel] = n
 	}
 	if len(reserved) > 0 {
@@ -145,11 +145,11 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 	return reserved
 }
 
-// canStartPromptly reports whether ch can start n more jobs promptly: either a slot is free and no job is ahead of
+// canStartPromptlyLocked reports whether ch can start n more jobs promptly: either a slot is free and no job is ahead of
 // them, or it will finish them within 100 ms at its current throughput. A longer wait could leave another worker idle.
-func (cj *claimedJobs) canStartPromptly(ch *channelState, n int, now time.Time) bool {
+func (cj *claimedJobs) canStartPromptlyLocked(ch *channelState, n int, now time.Time) bool {
 	ahead := ch.waiting + len(ch.checking)
-	if !ch.mayHaveDue() && ahead == 0 && cj.freeSlotsFor(ch, low, now).general > 0 {
+	if !ch.mayHaveDue() && ahead == 0 && cj.freeSlotsForLocked(ch, low, now).general > 0 {
 		return true
 	}
 	return ahead+ch.handedOff+n <= ch.deliveries.perWindow(now)
@@ -162,8 +162,8 @@ func (cj *claimedJobs) endHandoff(jobs []*Job, reserved map[string]int, now time
 	for channel, n := range reserved {
 		ch := cj.byChannel[channel]
 		ch.handedOff -= n
-		cj.reserveCapacity(ch, -n)
-		surplus = append(surplus, cj.add(ch, ofChannel(jobs, channel), now)...)
+		cj.reserveCapacityLocked(ch, -n)
+		surplus = append(surplus, cj.addLocked(ch, ofChannel(jobs, channel), now)...)
 	}
 	if len(jobs) == 0 || !cj.ticking {
 		cj.wakeClaimer() // a claim may have found no capacity, and new jobs need ticks

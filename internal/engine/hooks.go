@@ -83,7 +83,7 @@ func (ch *channelState) atSlowHook() (n int) {
 	return n
 }
 
-// noteFailure pauses claims if a hook has just stopped j. The caller holds the lock.
+// noteFailure pauses claims if a hook has just stopped j.
 func (ch *channelState) noteFailure(j *Job, now time.Time) {
 	if j.verdict.Reason != store.WaitsForResolve && j.verdict.Reason != store.WaitsForTemplate {
 		return
@@ -109,9 +109,9 @@ func (j *Job) moveToHookPartition() {
 	}
 }
 
-// takeUnresolved queues hook calls for a claim's jobs, which are sorted by priority, and returns the others. If the hook is not
-// ready, those include its jobs, to be released. The caller holds the lock.
-func (cj *claimedJobs) takeUnresolved(ch *channelState, jobs []*Job, now time.Time) (rest []*Job) {
+// takeUnresolvedLocked queues hook calls for a claim's jobs, which are sorted by priority, and returns the others. If the hook is not
+// ready, those include its jobs, to be released.
+func (cj *claimedJobs) takeUnresolvedLocked(ch *channelState, jobs []*Job, now time.Time) (rest []*Job) {
 	if !slices.ContainsFunc(jobs, (*Job).isUnresolved) {
 		return jobs
 	}
@@ -128,21 +128,21 @@ func (cj *claimedJobs) takeUnresolved(ch *channelState, jobs []*Job, now time.Ti
 	}
 	for p := high; p >= low; p-- {
 		for some := range slices.Chunk(taken[p], maxTargets) {
-			cj.addHookCall(&hookCall{channel: ch, jobs: some})
+			cj.addHookCallLocked(&hookCall{channel: ch, jobs: some})
 		}
 	}
 	return rest
 }
 
-func (cj *claimedJobs) addHookCall(c *hookCall) {
+func (cj *claimedJobs) addHookCallLocked(c *hookCall) {
 	h := c.state()
 	h.calls++
 	h.unreserved += len(c.jobs)
-	cj.setReserved(c, !h.slow)
+	cj.setReservedLocked(c, !h.slow)
 	cj.hookCalls = append(cj.hookCalls, c)
 }
 
-func (cj *claimedJobs) setReserved(c *hookCall, reserved bool) {
+func (cj *claimedJobs) setReservedLocked(c *hookCall, reserved bool) {
 	if c.reserved == reserved {
 		return
 	}
@@ -152,7 +152,7 @@ func (cj *claimedJobs) setReserved(c *hookCall, reserved bool) {
 		n = -n
 	}
 	h.reserved, h.unreserved = h.reserved+n, h.unreserved-n
-	cj.reserveCapacity(c.channel, n)
+	cj.reserveCapacityLocked(c.channel, n)
 }
 
 // startHookCalls starts the calls that the last claim has queued. Only the claimer uses that list.
@@ -186,7 +186,7 @@ func (e *Engine) runHookCall(ctx context.Context, c *hookCall) {
 func (cj *claimedJobs) noteSlowHook(c *hookCall) {
 	cj.mu.Lock()
 	c.state().slow = true
-	cj.setReserved(c, false)
+	cj.setReservedLocked(c, false)
 	cj.mu.Unlock()
 	cj.wakeClaimer()
 }
@@ -195,7 +195,7 @@ func (cj *claimedJobs) noteSlowHook(c *hookCall) {
 func (cj *claimedJobs) endHookCall(c *hookCall, quick bool, now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	cj.setReserved(c, false)
+	cj.setReservedLocked(c, false)
 	h := c.state()
 	h.calls--
 	h.unreserved -= len(c.jobs)
@@ -206,7 +206,7 @@ func (cj *claimedJobs) endHookCall(c *hookCall, quick bool, now time.Time) (surp
 	if c.probe != nil {
 		c.probe.assign(c.channel, c.jobs, now)
 	}
-	return cj.add(c.channel, c.jobs, now)
+	return cj.addLocked(c.channel, c.jobs, now)
 }
 
 // resolve calls the hook for the unresolved jobs, which have one priority. The age of a result counts from its return, or a slow

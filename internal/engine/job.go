@@ -137,10 +137,10 @@ func (j *Job) location() (l store.RowLocation) {
 // settle returns true only for the first caller, which decides the outcome: the runner, the watchdog or the drain.
 func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
 
-// needsStarter reports whether j needs a database call before it can start.
-func (j *Job) needsStarter(now time.Time) bool {
+// needsStarterLocked reports whether j needs a database call before it can start.
+func (j *Job) needsStarterLocked(now time.Time) bool {
 	return j.needsPreparing() || j.needsCheck(now) || j.needsTenantAdmission(now) ||
-		(j.slack() > 0 && !j.admitted(now)) || j.needsStoredStart() || j.needsTakeover() || j.batch != nil || j.needsLeaseCheck(now)
+		(j.slack() > 0 && !j.admitted(now)) || j.needsStoredStart() || j.needsTakeover() || j.batch != nil || j.needsLeaseCheckLocked(now)
 }
 
 // needsStoredStart reports whether the start of j's call must be stored first.
@@ -154,8 +154,8 @@ func (j *Job) admitted(now time.Time) bool {
 	return !j.admittedAt.IsZero() && j.channel.clock.Elapsed(j.admittedAt, now) <= j.slack()
 }
 
-// begin marks j as running. The caller holds claimedJobs.mu, because the watchdog reads these fields.
-func (j *Job) begin(now time.Time) {
+// beginLocked marks j as running. It needs the lock, because the watchdog reads these fields.
+func (j *Job) beginLocked(now time.Time) {
 	j.state = running
 	j.startedAt = now
 	j.deadline = now.Add(j.provider.Timeout)

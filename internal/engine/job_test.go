@@ -12,9 +12,9 @@ func TestAtMostOnceJobIsMarkedBeforeItStarts(t *testing.T) {
 	j := jobOf("A", 2)
 	j.channel = &channelState{}
 	j.Park = true
-	require.True(t, j.needsStarter(time.Now()))
+	require.True(t, j.needsStarterLocked(time.Now()))
 	j.startStored = true
-	require.False(t, j.needsStarter(time.Now()))
+	require.False(t, j.needsStarterLocked(time.Now()))
 }
 
 func TestJobIsSettledOnlyOnce(t *testing.T) {

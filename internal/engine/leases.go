@@ -28,16 +28,16 @@ func leaseToStart(lease time.Duration, cc ChannelConfig) time.Duration {
 	return cc.Timeout + startMargin(lease, cc)
 }
 
-// leaseLeft returns the remaining time in which no other worker can own the job.
-func (j *Job) leaseLeft(now time.Time) time.Duration {
+// leaseLeftLocked returns the remaining time in which no other worker can own the job.
+func (j *Job) leaseLeftLocked(now time.Time) time.Duration {
 	return j.leaseFor - j.channel.clock.Elapsed(j.leaseFrom, now)
 }
 
-// needsRenewal reports whether to renew the lease now. A running delivery needs renewal only if it may exceed the
+// needsRenewalLocked reports whether to renew the lease now. A running delivery needs renewal only if it may exceed the
 // lease. On a channel with a long timeout, renewal begins after a quarter of the lease, because cancelling a call leaves
 // its outcome unknown. Other deliveries need it only after a suspend or a wall clock jump.
-func (j *Job) needsRenewal(now time.Time) bool {
-	left := j.leaseLeft(now)
+func (j *Job) needsRenewalLocked(now time.Time) bool {
+	left := j.leaseLeftLocked(now)
 	switch {
 	case j.state == running && j.channel.ExceedsLease:
 		return left < min(j.leaseFor*3/4, j.deadline.Sub(now)+j.channel.margin)
@@ -47,16 +47,16 @@ func (j *Job) needsRenewal(now time.Time) bool {
 	return (j.state == waiting || j.state == ended || j.preparing) && left < j.leaseFor/2
 }
 
-// needsLeaseCheck reports whether the database must check j before it starts, because the lease may not cover a delivery or
+// needsLeaseCheckLocked reports whether the database must check j before it starts, because the lease may not cover a delivery or
 // the job may have expired.
-func (j *Job) needsLeaseCheck(now time.Time) bool {
+func (j *Job) needsLeaseCheckLocked(now time.Time) bool {
 	passed := j.channel.clock.Elapsed(j.leaseFrom, now)
 	return j.leaseFor-passed < j.channel.needLease || (j.expiresAfter != 0 && passed >= j.expiresAfter)
 }
 
 // needingLeaseCheck returns the jobs whose lease or expiry the database must check before they start.
 func (cj *claimedJobs) needingLeaseCheck(jobs []*Job, now time.Time) []*Job {
-	return cj.filter(jobs, func(j *Job) bool { return j.needsLeaseCheck(now) })
+	return cj.filter(jobs, func(j *Job) bool { return j.needsLeaseCheckLocked(now) })
 }
 
 // expired returns the jobs that have expired according to the database.
@@ -101,7 +101,7 @@ func (r *leaseRenewer) loop(ctx context.Context) {
 		}
 		now := time.Now()
 		due := r.e.jobs.pick(func(j *Job) bool {
-			return j.needsRenewal(now) || (forced && j.state == ended)
+			return j.needsRenewalLocked(now) || (forced && j.state == ended)
 		})
 		for len(due) > 0 && ctx.Err() == nil {
 			n := min(renewBatch, len(due))
@@ -214,7 +214,7 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 		if j.state != running || x == nil || !x.cancelledAt.IsZero() || !now.Before(j.deadline) {
 			return false
 		}
-		expiring, uncertain := j.leaseExpiring(now)
+		expiring, uncertain := j.leaseExpiringLocked(now)
 		confirm = confirm || uncertain
 		if expiring {
 			x.cancelledAt = now
@@ -224,13 +224,13 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 	return jobs, confirm
 }
 
-// leaseExpiring reports whether j's lease is about to expire. If only the wall clock indicates this, the result is
+// leaseExpiringLocked reports whether j's lease is about to expire. If only the wall clock indicates this, the result is
 // uncertain: either the clock was changed, or the machine was suspended and lost the job. The database must then
 // confirm the lease within the margin.
-func (j *Job) leaseExpiring(now time.Time) (expiring, uncertain bool) {
+func (j *Job) leaseExpiringLocked(now time.Time) (expiring, uncertain bool) {
 	x, margin := j.longCall, j.channel.margin
 	switch {
-	case j.leaseLeft(now) >= margin:
+	case j.leaseLeftLocked(now) >= margin:
 		x.confirmBy = time.Time{}
 		return false, false
 	case j.leaseFor-now.Sub(j.leaseFrom) < margin:
@@ -253,8 +253,8 @@ func (cj *claimedJobs) confirmLeases(jobs []*Job, renewed map[*Job]bool) {
 	}
 }
 
-// overran returns the time since j's delivery context ended, or a negative value if it is still active.
-func (j *Job) overran(now time.Time) time.Duration {
+// overranLocked returns the time since j's delivery context ended, or a negative value if it is still active.
+func (j *Job) overranLocked(now time.Time) time.Duration {
 	over := now.Sub(j.deadline)
 	if x := j.longCall; x != nil && !x.cancelledAt.IsZero() {
 		over = max(over, now.Sub(x.cancelledAt))

@@ -22,8 +22,8 @@ func TestElapsedUsesClockThatAdvancedMore(t *testing.T) {
 	require.Equal(t, time.Minute, clock.Elapsed(from, to))
 	j := jobOf("A", 2)
 	j.channel = &channelState{needLease: 30 * time.Second}
-	require.False(t, j.needsStarter(time.Now()))
-	require.True(t, j.needsStarter(slept), "after a sleep the lease is not to be trusted")
+	require.False(t, j.needsStarterLocked(time.Now()))
+	require.True(t, j.needsStarterLocked(slept), "after a sleep the lease is not to be trusted")
 }
 
 // longDelivery runs for up to a minute under a lease of 20 s, which began a second ago.
@@ -46,12 +46,12 @@ func longDelivery(clock *timing.Clock) (cj *claimedJobs, j *Job, now time.Time) 
 func TestLeaseOfALongDeliveryIsRenewedInTime(t *testing.T) {
 	t.Parallel()
 	cj, j, now := longDelivery(nil)
-	require.False(t, j.needsRenewal(now.Add(4*time.Second)))
-	require.True(t, j.needsRenewal(now.Add(5*time.Second)))
+	require.False(t, j.needsRenewalLocked(now.Add(4*time.Second)))
+	require.True(t, j.needsRenewalLocked(now.Add(5*time.Second)))
 	cj.setRenewed([]*Job{j}, []time.Duration{0}, now.Add(5*time.Second), 20*time.Second)
-	require.False(t, j.needsRenewal(now.Add(9*time.Second)))
+	require.False(t, j.needsRenewalLocked(now.Add(9*time.Second)))
 	cj.setRenewed([]*Job{j}, []time.Duration{0}, now.Add(42*time.Second), 20*time.Second)
-	require.False(t, j.needsRenewal(now.Add(59*time.Second)), "the lease covers the delivery and its margin")
+	require.False(t, j.needsRenewalLocked(now.Add(59*time.Second)), "the lease covers the delivery and its margin")
 }
 
 func TestLongDeliveryEndsBeforeItsLeaseDoes(t *testing.T) {
@@ -104,7 +104,7 @@ func TestWallClockJumpEndsNoDelivery(t *testing.T) {
 			over, confirm := cj.expiringLeases(now)
 			require.Empty(t, over)
 			require.True(t, confirm)
-			require.True(t, j.needsRenewal(now))
+			require.True(t, j.needsRenewalLocked(now))
 			c.respond(cj, j, now)
 			over, confirm = cj.expiringLeases(now.Add(c.after))
 			require.Equal(t, c.over, len(over) == 1)

@@ -111,7 +111,7 @@ func (cj *claimedJobs) setLowerBounds(oldest []store.Oldest) (lowered bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	if oldest == nil {
-		return cj.removeLowerBounds()
+		return cj.removeLowerBoundsLocked()
 	}
 	cj.hasLowerBounds = true
 	for _, o := range oldest {
@@ -124,7 +124,7 @@ func (cj *claimedJobs) setLowerBounds(oldest []store.Oldest) (lowered bool) {
 	return lowered
 }
 
-func (cj *claimedJobs) removeLowerBounds() (had bool) {
+func (cj *claimedJobs) removeLowerBoundsLocked() (had bool) {
 	had, cj.hasLowerBounds = cj.hasLowerBounds, false
 	for _, ch := range cj.channels {
 		for p := low; p <= high; p++ {

@@ -70,7 +70,7 @@ func (j *Job) packedBytes() int {
 	return j.packed.manifest.Bytes
 }
 
-// payloadMemory accounts for loaded payloads and cached contents, by size class. It is guarded by claimedJobs.mu.
+// payloadMemory accounts for loaded payloads and cached contents, by size class.
 type payloadMemory [LoadConnections]struct {
 	free          int
 	forHigh       int // of free, so that batches and the cache cannot keep a login code waiting

@@ -37,22 +37,22 @@ func (cj *claimedJobs) plan(now time.Time, full bool) (plans []channelPlan) {
 	if cj.draining || cj.stalled {
 		return nil
 	}
-	cj.fitBatch(now)
-	cj.divide(func(ch *channelState, limit int) int {
+	cj.fitBatchLocked(now)
+	cj.divideLocked(func(ch *channelState, limit int) int {
 		p := channelPlan{Lane: store.Lane{Channel: ch.Channel}, channel: ch, full: full, serial: ch.restricted() || cj.lowShare > 0}
-		cj.planChannel(&p, min(limit, ch.claimLimit(now)), now)
+		cj.planChannelLocked(&p, min(limit, ch.claimLimit(now)), now)
 		if p.Limit == 0 {
 			return 0
 		}
 		p.Signals, ch.lastClaim = ch.sync.readSignals(now), now
-		cj.reserveCapacity(ch, p.Limit)
+		cj.reserveCapacityLocked(ch, p.Limit)
 		plans = append(plans, p)
 		return p.Limit
 	})
 	return plans
 }
 
-func (cj *claimedJobs) planChannel(p *channelPlan, limit int, now time.Time) {
+func (cj *claimedJobs) planChannelLocked(p *channelPlan, limit int, now time.Time) {
 	ch := p.channel
 	if len(ch.sync.probes) > 0 {
 		p.probe, ch.sync.probes = ch.sync.probes[0], ch.sync.probes[1:]
@@ -60,23 +60,23 @@ func (cj *claimedJobs) planChannel(p *channelPlan, limit int, now time.Time) {
 		return
 	}
 	// Claim in batches, not job by job as capacity comes free, but often enough to find a HIGH job.
-	if a := cj.allowance(ch, max(ch.top(), low), now); a.capacity < a.want && now.Sub(ch.lastClaim) < min(cj.poll, rateWindow) &&
+	if a := cj.allowanceLocked(ch, max(ch.top(), low), now); a.capacity < a.want && now.Sub(ch.lastClaim) < min(cj.poll, rateWindow) &&
 		min(limit, a.capacity) < min(claimSize, (min(ch.share.maxClaimed, a.want)+1)/2) {
 		return
 	}
-	if cj.lowShare > 0 && cj.planLowShare(p, limit, now) {
+	if cj.lowShare > 0 && cj.planLowShareLocked(p, limit, now) {
 		return
 	}
-	cj.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance { return cj.allowance(ch, priority, now) })
+	cj.planPrioritiesLocked(p, []int{high, normal, low}, limit, func(priority int) *allowance { return cj.allowanceLocked(ch, priority, now) })
 }
 
-// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those
+// planPrioritiesLocked adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those
 // partitions run short, the capacity belongs to that priority's other partitions.
-func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
+func (cj *claimedJobs) planPrioritiesLocked(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
 	ch, worthwhile := p.channel, false
 	for _, priority := range priorities {
 		a, ps := allow(priority), &ch.priorities[priority]
-		forHighSlot := a.capacity <= 0 && priority == high && cj.highSlotIsFree(a)
+		forHighSlot := a.capacity <= 0 && priority == high && cj.highSlotIsFreeLocked(a)
 		if forHighSlot {
 			a.capacity, a.slow = 1, 0
 		}
@@ -105,14 +105,14 @@ func (cj *claimedJobs) planPriorities(p *channelPlan, priorities []int, limit in
 	}
 }
 
-func (cj *claimedJobs) highSlotIsFree(a *allowance) bool {
+func (cj *claimedJobs) highSlotIsFreeLocked(a *allowance) bool {
 	ch := a.channel
-	free := cj.freeSlotsFor(ch, high, a.now)
+	free := cj.freeSlotsForLocked(ch, high, a.now)
 	return free.high > free.general && ch.priorities[high].waiting < min(a.want+highExtra, ch.sendRate.within(horizon, a.now))
 }
 
-// planLowShare claims for the priorities below a backlog when they will soon be owed a start.
-func (cj *claimedJobs) planLowShare(p *channelPlan, limit int, now time.Time) bool {
+// planLowShareLocked claims for the priorities below a backlog when they will soon be owed a start.
+func (cj *claimedJobs) planLowShareLocked(p *channelPlan, limit int, now time.Time) bool {
 	ch := p.channel
 	for top := high; top > low; top-- {
 		ps := &ch.priorities[top]
@@ -124,8 +124,8 @@ func (cj *claimedJobs) planLowShare(p *channelPlan, limit int, now time.Time) bo
 		if top < high {
 			lower = slices.Insert(lower, 0, high)
 		}
-		cj.planPriorities(p, lower, limit, func(priority int) *allowance {
-			a := cj.allowance(ch, priority, now)
+		cj.planPrioritiesLocked(p, lower, limit, func(priority int) *allowance {
+			a := cj.allowanceLocked(ch, priority, now)
 			if priority < top {
 				a.capacity = min(owed, a.want)
 			}
@@ -267,10 +267,10 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 	for i := range plans {
 		p := &plans[i]
 		own := ofChannel(jobs, p.Channel)
-		cj.reserveCapacity(p.channel, -p.Limit)
+		cj.reserveCapacityLocked(p.channel, -p.Limit)
 		switch {
 		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved): // only the pre-send checks can tell which one may probe
-			cj.addHookCall(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
+			cj.addHookCallLocked(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
 			continue
 		case p.probe != nil:
 			p.probe.assign(p.channel, own, now)
@@ -286,10 +286,10 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 		}
 		if overlaps(plans, jobs) { // addChecked adds them
 			p.channel.checking = own
-			cj.reserveCapacity(p.channel, len(own))
+			cj.reserveCapacityLocked(p.channel, len(own))
 			continue
 		}
-		surplus = append(surplus, cj.add(p.channel, cj.takeUnresolved(p.channel, own, now), now)...)
+		surplus = append(surplus, cj.addLocked(p.channel, cj.takeUnresolvedLocked(p.channel, own, now), now)...)
 	}
 	return surplus, filled
 }
@@ -299,7 +299,7 @@ func (cj *claimedJobs) claimFailed(plans []channelPlan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, p := range plans {
-		cj.reserveCapacity(p.channel, -p.Limit)
+		cj.reserveCapacityLocked(p.channel, -p.Limit)
 		p.channel.wake()
 	}
 }
@@ -415,9 +415,9 @@ func (cj *claimedJobs) addChecked(now time.Time) (surplus []*Job) {
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
 		if jobs := ch.checking; len(jobs) > 0 {
-			cj.reserveCapacity(ch, -len(jobs))
+			cj.reserveCapacityLocked(ch, -len(jobs))
 			ch.checking = nil
-			surplus = append(surplus, cj.add(ch, jobs, now)...)
+			surplus = append(surplus, cj.addLocked(ch, jobs, now)...)
 		}
 	}
 	return surplus

@@ -51,11 +51,11 @@ func (p *prefetchSize) adjust(jobs int, now time.Time) {
 	}
 }
 
-// fitBatch adapts the batch size to throughput, so that it needs no tuning. Channels are sized separately, or a slow
-// one would use a fast one's capacity to hoard jobs that other workers could run. The caller holds the lock.
-func (cj *claimedJobs) fitBatch(now time.Time) {
+// fitBatchLocked adapts the batch size to throughput, so that it needs no tuning. Channels are sized separately, or a slow
+// one would use a fast one's capacity to hoard jobs that other workers could run.
+func (cj *claimedJobs) fitBatchLocked(now time.Time) {
 	if cj.bounds.max <= cj.bounds.min {
-		cj.fitShares(now)
+		cj.fitSharesLocked(now)
 		return
 	}
 	cj.batch = cj.bounds.min
@@ -70,12 +70,12 @@ func (cj *claimedJobs) fitBatch(now time.Time) {
 	}
 }
 
-// fitShares limits each channel's use of a large fixed batch. When the database is the bottleneck, the duration of calls
+// fitSharesLocked limits each channel's use of a large fixed batch. When the database is the bottleneck, the duration of calls
 // overestimates throughput, and releasing the excess would slow the database further.
-func (cj *claimedJobs) fitShares(now time.Time) {
+func (cj *claimedJobs) fitSharesLocked(now time.Time) {
 	for _, ch := range cj.channels {
 		ch.prefetch.adjust(ch.recentWork(now)+ch.atSlowHook(), now)
-		inCalls := ch.batchedJobs() + (cj.concurrency+2)*ch.maxPerCall() // fillBatch needs spare capacity
+		inCalls := ch.batchedJobs() + (cj.concurrency+2)*ch.maxPerCall() // fillBatchLocked needs spare capacity
 		ch.share.maxClaimed = min(fixedPrefetch+inCalls+ch.prefetch.jobs, cj.batch)
 	}
 }
@@ -107,9 +107,9 @@ func newShare(cfg Config, cc ChannelConfig) share {
 // unusedShare is the unclaimed part of a channel's share of the batch.
 func (ch *channelState) unusedShare() int { return max(0, ch.share.minClaimed-ch.claimed) }
 
-// divide offers each channel that may have due jobs its own part of the batch. The rest is offered to the channels with a
+// divideLocked offers each channel that may have due jobs its own part of the batch. The rest is offered to the channels with a
 // backlog, or to all if none has one. use returns how much of an offer it took.
-func (cj *claimedJobs) divide(use func(ch *channelState, limit int) int) {
+func (cj *claimedJobs) divideLocked(use func(ch *channelState, limit int) int) {
 	spare := cj.batch - len(cj.all) - cj.reservedCapacity
 	var wanting, busy []*channelState
 	for _, ch := range cj.channels {
@@ -139,8 +139,8 @@ func (cj *claimedJobs) divide(use func(ch *channelState, limit int) int) {
 	}
 }
 
-// capacityFor returns how many more jobs ch can hold without using other channels' reserved shares.
-func (cj *claimedJobs) capacityFor(ch *channelState) int {
+// capacityForLocked returns how many more jobs ch can hold without using other channels' reserved shares.
+func (cj *claimedJobs) capacityForLocked(ch *channelState) int {
 	capacity := cj.batch - len(cj.all) - cj.reservedCapacity
 	for _, other := range cj.channels {
 		if other != ch {
@@ -159,13 +159,13 @@ func (ch *channelState) turnover(free int, now time.Time) int {
 	return int(min(time.Duration(len(ch.slots)-ch.slow+free)*horizon/took, unlimited))
 }
 
-// obtainableSlots returns the slots that ch can get for a priority: the free ones, or one that another channel is about
+// obtainableSlotsLocked returns the slots that ch can get for a priority: the free ones, or one that another channel is about
 // to free and would otherwise fill again from its own waiting jobs.
-func (cj *claimedJobs) obtainableSlots(ch *channelState, priority int, now time.Time) int {
-	if free := cj.freeSlotsFor(ch, priority, now).general; free > 0 {
+func (cj *claimedJobs) obtainableSlotsLocked(ch *channelState, priority int, now time.Time) int {
+	if free := cj.freeSlotsForLocked(ch, priority, now).general; free > 0 {
 		return free
 	}
-	if len(ch.slots) >= min(ch.share.maxRunning, cj.fairShare(ch, priority, now)) {
+	if len(ch.slots) >= min(ch.share.maxRunning, cj.fairShareLocked(ch, priority, now)) {
 		return 0
 	}
 	for _, o := range cj.channels {
@@ -187,8 +187,8 @@ type allowance struct {
 	budgets  map[*provider]*breaker.Budget
 }
 
-func (cj *claimedJobs) allowance(ch *channelState, priority int, now time.Time) *allowance {
-	free := cj.obtainableSlots(ch, priority, now)
+func (cj *claimedJobs) allowanceLocked(ch *channelState, priority int, now time.Time) *allowance {
+	free := cj.obtainableSlotsLocked(ch, priority, now)
 	a := &allowance{channel: ch, priority: priority, now: now, slow: ch.slowCapacity(priority, free, now) * ch.perCall()}
 	a.want = min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now)) * ch.perCall()
 	a.capacity = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
@@ -230,9 +230,9 @@ func (a *allowance) take(t breaker.Traits, target providerTarget, n int) int {
 	return n
 }
 
-// enqueue lets jobs of one channel wait, and returns those that cannot start soon. A job in a restricted destination or
+// enqueueLocked lets jobs of one channel wait, and returns those that cannot start soon. A job in a restricted destination or
 // recipient moves to its own subqueue, so that it is released only once.
-func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (surplus []*Job) {
+func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Time) (surplus []*Job) {
 	var allowances [high + 1]*allowance
 	fast := len(ch.slots) - ch.slow
 	for _, j := range jobs {
@@ -243,7 +243,7 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 		}
 		if target.Restricted && !j.stopped() {
 			if allowances[j.Priority] == nil {
-				allowances[j.Priority] = cj.allowance(ch, int(j.Priority), now)
+				allowances[j.Priority] = cj.allowanceLocked(ch, int(j.Priority), now)
 			}
 			old, hooks := store.SplitScope(j.scope())
 			if scope := ch.restrictedScope(j, target, now); len(scope) > len(old) || (scope != "" && store.IsGroupSubqueue(old)) {
@@ -267,8 +267,8 @@ func (cj *claimedJobs) enqueue(ch *channelState, jobs []*Job, now time.Time) (su
 	return surplus
 }
 
-// recheck applies new restrictions to the jobs that already wait.
-func (cj *claimedJobs) recheck(ch *channelState, now time.Time) (surplus []*Job) {
+// recheckLocked applies new restrictions to the jobs that already wait.
+func (cj *claimedJobs) recheckLocked(ch *channelState, now time.Time) (surplus []*Job) {
 	version := 0
 	for _, p := range ch.providers {
 		version += p.breaker.Version()
@@ -282,7 +282,7 @@ func (cj *claimedJobs) recheck(ch *channelState, now time.Time) (surplus []*Job)
 	slices.SortStableFunc(jobs, func(x, y *Job) int {
 		return cmp.Or(cmp.Compare(y.Priority, x.Priority), x.claimedAt.Compare(y.claimedAt))
 	})
-	return cj.enqueue(ch, jobs, now)
+	return cj.enqueueLocked(ch, jobs, now)
 }
 
 // tick notes slow calls and returns the jobs to release.
@@ -298,11 +298,11 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 				j.provider.breaker.RecordLatency(&call, false)
 			}
 		}
-		ch.overdraft.update(ch.slow, max(len(ch.slots)+cj.freeSlotsFor(ch, low, now).general, 1), now)
+		ch.overdraft.update(ch.slow, max(len(ch.slots)+cj.freeSlotsForLocked(ch, low, now).general, 1), now)
 		for _, p := range ch.providers {
 			p.breaker.Tick(now)
 		}
-		surplus = append(surplus, cj.recheck(ch, now)...)
+		surplus = append(surplus, cj.recheckLocked(ch, now)...)
 		surplus = append(surplus, ch.takeWhile(func(j *Job) bool {
 			return (now.Sub(cmp.Or(j.resolvedAt, j.claimedAt)) >= maxWait && !cj.keepPrefetched) || ch.limits.Held(j.Tenant, ch.Channel, j.Priority, now)
 		})...)

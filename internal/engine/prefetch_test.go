@@ -72,9 +72,9 @@ func TestLargeConfiguredBatchAllowsConcurrentCallsOfASlowHook(t *testing.T) {
 	ch, now := cj.channels[0], time.Now()
 	ch.hooks = store.HookResolve
 	ch.priorities[low].hooks = hookState{calls: 1, unreserved: maxTargets, slow: true}
-	cj.fitBatch(now)
+	cj.fitBatchLocked(now)
 	withUsers := &partition{DuePartition: store.DuePartition{Partition: store.Partition{Subqueue: store.HookResolve.AppendTo("")}}}
-	require.True(t, cj.allowance(ch, low, now).allowsHooks(withUsers))
+	require.True(t, cj.allowanceLocked(ch, low, now).allowsHooks(withUsers))
 }
 
 // No channel takes the whole batch or all slots, however many there are.

@@ -70,9 +70,9 @@ func TestJobsBeingCheckedKeepTheirPlace(t *testing.T) {
 	cj.addClaimed(plans, jobs, store.ClaimLock{}, now)
 	require.Zero(t, ch.waiting)
 	require.Equal(t, overlapFrom, ch.claimed)
-	require.False(t, cj.canStartPromptly(ch, 1, now), "a handoff must not overtake them")
+	require.False(t, cj.canStartPromptlyLocked(ch, 1, now), "a handoff must not overtake them")
 	for priority, ahead := range map[int]int{low: overlapFrom, normal: overlapFrom, high: 0} {
-		a := cj.allowance(ch, priority, now)
+		a := cj.allowanceLocked(ch, priority, now)
 		require.Equal(t, ahead, a.want-a.capacity, "priority %d", priority)
 	}
 

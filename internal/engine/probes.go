@@ -81,9 +81,9 @@ func (ch *channelState) waitsFor(p *provider, f *partition, priority int, now ti
 	return slices.Contains(providers, p) && (len(providers) == 1 || ch.partitionTarget(f.traits, f.Partition, priority, now).Open)
 }
 
-// probeDemand reports for each circuit whether ch can probe it. Unless a HIGH job is new, probes may take a small part of the
+// probeDemandLocked reports for each circuit whether ch can probe it. Unless a HIGH job is new, probes may take a small part of the
 // starts that healthy jobs are waiting for.
-func (cj *claimedJobs) probeDemand(ch *channelState, held map[store.Scope][]store.Candidate, now time.Time) map[store.Scope]breaker.Demand {
+func (cj *claimedJobs) probeDemandLocked(ch *channelState, held map[store.Scope][]store.Candidate, now time.Time) map[store.Scope]breaker.Demand {
 	demand := make(map[store.Scope]breaker.Demand, len(held))
 	affordable := ch.backlog == 0 || ch.sync.startsSinceProbe >= startsPerProbe || now.Sub(ch.sync.probedAt) >= maxProbeGap
 	for scope, partitions := range held {
@@ -91,7 +91,7 @@ func (cj *claimedJobs) probeDemand(ch *channelState, held map[store.Scope][]stor
 			return f.Priority == high && f.At.After(ch.priorities[high].partitions.byName[f.Partition].probed)
 		})
 		wanted := newHigh || (affordable && ch.fewProbes(partitions[0].Priority))
-		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbe(ch, partitions[0], now)}
+		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbeLocked(ch, partitions[0], now)}
 	}
 	return demand
 }
@@ -107,17 +107,17 @@ func (ch *channelState) fewProbes(priority int16) bool {
 	return probes < max(2, (ch.share.maxRunning-1)/2)
 }
 
-func (cj *claimedJobs) canProbe(ch *channelState, partition store.Candidate, now time.Time) bool {
+func (cj *claimedJobs) canProbeLocked(ch *channelState, partition store.Candidate, now time.Time) bool {
 	return len(ch.sync.probes) == 0 && !ch.stuck() && !cj.stalled && (ch.RateShared || ch.sendRate.within(horizon, now) > 0) &&
-		cj.hasSlotFor(ch, partition, now)
+		cj.hasSlotForLocked(ch, partition, now)
 }
 
-func (cj *claimedJobs) hasSlotFor(ch *channelState, partition store.Candidate, now time.Time) bool {
+func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candidate, now time.Time) bool {
 	priority := int(partition.Priority)
-	if priority == high && cj.freeSlotsFor(ch, high, now).high > 0 {
+	if priority == high && cj.freeSlotsForLocked(ch, high, now).high > 0 {
 		return true
 	}
-	free := cj.obtainableSlots(ch, priority, now)
+	free := cj.obtainableSlotsLocked(ch, priority, now)
 	slow := ch.partitionTarget(breaker.TraitsOfPartition(partition.Partition), partition.Partition, priority, now).Slow
 	return free+ch.turnover(0, now) > 0 && (!slow || ch.slowCapacity(priority, free, now) > 0)
 }
@@ -173,7 +173,7 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 			held[g.provider] = ch.heldPartitions(g.provider, now)
 		}
 		own := held[g.provider][g.Scope]
-		if next == nil && len(own) > 0 && ch.fewProbes(own[0].Priority) && cj.canProbe(ch, own[0], now) {
+		if next == nil && len(own) > 0 && ch.fewProbes(own[0].Priority) && cj.canProbeLocked(ch, own[0], now) {
 			next, partitions = g, own
 		}
 		return g == next || len(own) == 0

@@ -25,7 +25,7 @@ const (
 // freeSlots counts the slots that a channel may take: any of its jobs, and a job that qualifies for the HIGH slot.
 type freeSlots struct{ general, high int }
 
-func (cj *claimedJobs) freeSlotsFor(ch *channelState, priority int, now time.Time) freeSlots {
+func (cj *claimedJobs) freeSlotsForLocked(ch *channelState, priority int, now time.Time) freeSlots {
 	worker, own := cj.concurrency-cj.active, ch.share.maxRunning-len(ch.slots)
 	guaranteed, inUse := min(worker, ch.share.minRunning-len(ch.slots)), false
 	for _, o := range cj.channels {
@@ -41,7 +41,7 @@ func (cj *claimedJobs) freeSlotsFor(ch *channelState, priority int, now time.Tim
 	if ch.highSlot && ch.share.maxRunning >= minHighSlotConcurrency && ch.highInUse(now) {
 		own--
 	}
-	general := min(worker, own, cj.fairShare(ch, priority, now)-len(ch.slots))
+	general := min(worker, own, cj.fairShareLocked(ch, priority, now)-len(ch.slots))
 	return freeSlots{general: max(general, guaranteed, 0), high: max(forHigh, guaranteed, 0)}
 }
 
@@ -49,9 +49,9 @@ func (ch *channelState) highInUse(now time.Time) bool {
 	return !ch.highSeenAt.IsZero() && now.Sub(ch.highSeenAt) < keepHighSlotFor
 }
 
-// fairShare returns how many slots ch may hold while faster channels have a backlog. Without this limit, it would keep
+// fairShareLocked returns how many slots ch may hold while faster channels have a backlog. Without this limit, it would keep
 // every slot that they leave free for a moment between two claims.
-func (cj *claimedJobs) fairShare(ch *channelState, priority int, now time.Time) int {
+func (cj *claimedJobs) fairShareLocked(ch *channelState, priority int, now time.Time) int {
 	rivals, need := 0, 0
 	for _, o := range cj.channels {
 		if o == ch || o.backlog < priority || o.stuck() {
@@ -101,10 +101,10 @@ func (o *overdraft) update(slow, capacity int, now time.Time) {
 func (cj *claimedJobs) next(now time.Time) (j *Job, direct bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	return cj.takeNext(now)
+	return cj.takeNextLocked(now)
 }
 
-func (cj *claimedJobs) takeNext(now time.Time) (best *Job, direct bool) {
+func (cj *claimedJobs) takeNextLocked(now time.Time) (best *Job, direct bool) {
 	if cj.draining || cj.active >= cj.concurrency {
 		return nil, false
 	}
@@ -114,7 +114,7 @@ func (cj *claimedJobs) takeNext(now time.Time) (best *Job, direct bool) {
 		}
 		var j *Job
 		for p := ch.top(); p >= low && j == nil; p-- {
-			j = cj.choose(ch, p, now)
+			j = cj.chooseLocked(ch, p, now)
 		}
 		if j != nil && (best == nil || cmp.Or(cmp.Compare(best.Priority, j.Priority), len(ch.slots)-len(best.channel.slots)) < 0) {
 			best = j
@@ -124,21 +124,21 @@ func (cj *claimedJobs) takeNext(now time.Time) (best *Job, direct bool) {
 		return nil, false
 	}
 	if cj.lowShare > 0 {
-		best = cj.shareWithLower(best, now)
+		best = cj.shareWithLowerLocked(best, now)
 	}
-	cj.takeSlot(best, now)
-	if direct = !best.needsStarter(now); direct {
-		best.begin(now)
+	cj.takeSlotLocked(best, now)
+	if direct = !best.needsStarterLocked(now); direct {
+		best.beginLocked(now)
 	}
 	return best, direct
 }
 
-// choose returns the job of one channel and priority that should start next, or nil if none may.
-func (cj *claimedJobs) choose(ch *channelState, priority int, now time.Time) (best *Job) {
+// chooseLocked returns the job of one channel and priority that should start next, or nil if none may.
+func (cj *claimedJobs) chooseLocked(ch *channelState, priority int, now time.Time) (best *Job) {
 	if ch.priorities[priority].waiting == 0 {
 		return nil
 	}
-	free, compared := cj.freeSlotsFor(ch, priority, now), 0
+	free, compared := cj.freeSlotsForLocked(ch, priority, now), 0
 	if free.high == 0 || (free.general == 0 && priority < high) {
 		return nil
 	}
@@ -184,13 +184,13 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 	return true
 }
 
-// shareWithLower returns j, or a job of a lower priority if j's priority owes it a start. Only a priority's own backlog
+// shareWithLowerLocked returns j, or a job of a lower priority if j's priority owes it a start. Only a priority's own backlog
 // runs up such a debt, so a single HIGH job never waits for it.
-func (cj *claimedJobs) shareWithLower(j *Job, now time.Time) *Job {
+func (cj *claimedJobs) shareWithLowerLocked(j *Job, now time.Time) *Job {
 	ch := j.channel
 	if ch.priorities[j.Priority].credit >= 1 {
 		for _, p := range ch.lower(int(j.Priority)) {
-			if lower := cj.choose(ch, p, now); lower != nil {
+			if lower := cj.chooseLocked(ch, p, now); lower != nil {
 				j = lower
 				break
 			}
@@ -219,7 +219,7 @@ func (ch *channelState) lower(priority int) []int {
 	return []int{normal, low}
 }
 
-func (cj *claimedJobs) takeSlot(j *Job, now time.Time) {
+func (cj *claimedJobs) takeSlotLocked(j *Job, now time.Time) {
 	ch, q := j.channel, j.queue
 	j.assign(ch.targetOf(j, now).provider)
 	ch.take(j)
@@ -244,12 +244,12 @@ func (cj *claimedJobs) takeSlot(j *Job, now time.Time) {
 	j.provider.sendRate.take(now)
 	j.provider.breaker.Acquire(j.traits, now)
 	if j.provider.Batching.Max > 1 {
-		cj.fillBatch(j, q, now)
+		cj.fillBatchLocked(j, q, now)
 	}
 	moveToEnd(cj.channels, ch)
 }
 
-func (cj *claimedJobs) returnSlot(j *Job) {
+func (cj *claimedJobs) returnSlotLocked(j *Job) {
 	cj.memory.release(j)
 	ch, called := j.channel, j.state == running
 	j.state = ended
@@ -333,9 +333,9 @@ func (ch *channelState) batchedJobs() (n int) {
 // wholeCalls rounds a number of jobs up to full batches, because a partial batch costs a whole call.
 func (p *provider) wholeCalls(jobs int) int { return ceilDiv(jobs, p.perCall) * p.perCall }
 
-// fillBatch forms a batch of j, which has just taken a slot, and the jobs behind it in q. It uses at most half of the capacity
+// fillBatchLocked forms a batch of j, which has just taken a slot, and the jobs behind it in q. It uses at most half of the capacity
 // that running jobs and free slots leave, so that batches that hang cannot block the claim of a HIGH job.
-func (cj *claimedJobs) fillBatch(j *Job, q *partitionQueue, now time.Time) {
+func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time) {
 	ch, p := j.channel, j.provider
 	// A batch would bypass the limits of a restricted destination or recipient, which count calls.
 	restricted := func(j *Job) bool {
@@ -354,7 +354,7 @@ func (cj *claimedJobs) fillBatch(j *Job, q *partitionQueue, now time.Time) {
 		return
 	}
 	p.perCall = max(p.Batching.Max*batchBytesPerJob/max(j.packedBytes(), batchBytesPerJob), 1)
-	size := min(p.Batching.Max, (cj.capacityFor(ch)+cj.reservedCapacity+ch.waiting-(cj.concurrency-cj.active)+1)/2)
+	size := min(p.Batching.Max, (cj.capacityForLocked(ch)+cj.reservedCapacity+ch.waiting-(cj.concurrency-cj.active)+1)/2)
 	c, bytesLeft := &batchCall{jobs: []*Job{j}}, p.Batching.Max*batchBytesPerJob-j.packedBytes()
 	for _, o := range slices.Clone(q.first(2 * size)) {
 		if len(c.jobs) < size && !restricted(o) && o.packedBytes() <= bytesLeft && cj.memory.hasSpare(o) && accepts(o) {

@@ -322,7 +322,7 @@ func (s *starter) startBatches() {
 // unready returns the jobs whose admission, lease or verdict ran short during a slow database call.
 func (s *starter) unready(jobs []*Job, now time.Time) []*Job {
 	return s.e.jobs.filter(jobs, func(j *Job) bool {
-		return j.needsLeaseCheck(now) || (!j.admittedAt.IsZero() && !j.admitted(now)) || j.takeRecheck(now)
+		return j.needsLeaseCheckLocked(now) || (!j.admittedAt.IsZero() && !j.admitted(now)) || j.takeRecheck(now)
 	})
 }
 

@@ -86,7 +86,7 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 // requests returns the jobs that need an admission and are not held, highest priority first.
 func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []tenant.Request) {
 	tenants, now := t.s.e.cfg.Tenants, time.Now()
-	for _, j := range slices.SortedStableFunc(slices.Values(jobs), t.s.e.jobs.order) {
+	for _, j := range slices.SortedStableFunc(slices.Values(jobs), byPriorityAndDueTime) {
 		r, needed := tenants.Request(j.Claimed, j.Token, tenants.Of(j.Tenant))
 		if needed && !j.tenantAdmitted && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
 			if tenant.CountsCopies(r.Limits, j.Channel) {
