@@ -47,8 +47,8 @@ const (
 type samples = sample.Source
 
 var (
-	missingVariable = regexp.MustCompile(`: \$?\.Data\.(\w+) is missing$`)
-	encodedAction   = regexp.MustCompile(`(?i)%7B%7B|(href|src)\s*=\s*["']?[^"'\s>]*(&#0*123;|&#x0*7B;|&lbrace;|&lcub;){2}`)
+	topVariable   = regexp.MustCompile(`^\$?\.Data\.(\w+)$`)
+	encodedAction = regexp.MustCompile(`(?i)%7B%7B|(href|src)\s*=\s*["']?[^"'\s>]*(&#0*123;|&#x0*7B;|&lbrace;|&lcub;){2}`)
 )
 
 // Check renders every file with the variables in its directory's sample.json, as scheduling would: with and without an
@@ -56,7 +56,7 @@ var (
 // It returns its findings in the order of their files. It needs no database.
 func (s *Set) Check() []Finding {
 	// A second copy of the files records the optional variables, so that jobs do not pay for it.
-	c := &checker{fs: s.cfg.FS, reached: map[*parse.Tree]bool{}, tried: map[string]note{}}
+	c := &checker{fs: s.cfg.FS, reached: map[*parse.Tree]bool{}, tried: map[string]note{}, blamesSample: map[Finding]bool{}}
 	cfg, supplied := s.cfg, map[string]bool{}
 	cfg.Funcs = map[string]any{"_optional": func(source string, value any, names ...string) any {
 		found := optional(source, value, names...)
@@ -101,15 +101,19 @@ type checker struct {
 	findings []Finding
 	reached  map[*parse.Tree]bool // by an inspection
 	tried    map[string]note      // the fault of each call
+	// blamesSample has the findings of a variable that a sample lacks. They show no fault in the source.
+	blamesSample map[Finding]bool
 }
 
-func (c *checker) add(severity slog.Level, name, text string) {
+func (c *checker) add(severity slog.Level, name, text string) Finding {
 	if !strings.HasPrefix(text, name+":") {
 		text = name + ": " + text
 	}
-	if found := (Finding{name, severity, text}); !slices.Contains(c.findings, found) {
+	found := Finding{name, severity, text}
+	if !slices.Contains(c.findings, found) {
 		c.findings = append(c.findings, found)
 	}
+	return found
 }
 
 func (c *checker) checkSources() {
@@ -158,19 +162,30 @@ func (c *checker) checkFile(f *file) {
 
 // addErrors reports err. Rendering stops at a missing variable, so it tries stand-ins to find the next one.
 func (c *checker) addErrors(f *file, data members, unsubscribe link, err error) {
-	missing := missingVariable.FindStringSubmatch(err.Error())
-	if missing == nil || data[missing[1]] != nil {
+	missing := missingVariable(err)
+	if missing == "" || data[missing] != nil {
 		c.add(slog.LevelError, f.path, err.Error())
 		return
 	}
-	c.add(slog.LevelError, f.path, err.Error()+" from "+sampleName)
+	found := c.add(slog.LevelError, f.path, err.Error()+" from "+sampleName)
+	c.blamesSample[found] = true
 	for _, standIn := range []string{`[]`, `1`, `"2030-01-31"`} {
-		more := data.with(members{missing[1]: []byte(standIn)})
-		if _, _, err := c.renderSample(f, more, unsubscribe, false); err != nil && missingVariable.MatchString(err.Error()) {
+		more := data.with(members{missing: []byte(standIn)})
+		if _, _, err := c.renderSample(f, more, unsubscribe, false); missingVariable(err) != "" {
 			c.addErrors(f, more, unsubscribe, err)
 			return
 		}
 	}
+}
+
+// missingVariable returns the name of the variable in .Data whose absence caused err, or "".
+func missingVariable(err error) string {
+	if missing, ok := errors.AsType[*missingError](err); ok {
+		if found := topVariable.FindStringSubmatch(missing.source); found != nil {
+			return found[1]
+		}
+	}
+	return ""
 }
 
 func (c *checker) addNotes(f *file, notes []note) {
@@ -193,10 +208,7 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 	case f.language != "" && !c.catalogue.Has(f.language) && bytes.Contains(rendered.encode(), []byte(c.catalogue.In().Count("digest.title", sampleItems))):
 		c.add(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
 	}
-	// Repeating the sample can make any digest too long.
-	c.addNotes(f, slices.DeleteFunc(j.notes, func(n note) bool {
-		return n.unchecked || strings.HasPrefix(n.text, "the message was shortened")
-	}))
+	c.addNotes(f, slices.DeleteFunc(j.notes, func(n note) bool { return n.normalInDigest }))
 }
 
 func (c *checker) checkMessage(f *file, j *job, m members) {

@@ -26,26 +26,36 @@ var (
 	}
 )
 
-// unusedFiles warns about files that no job is likely to use. A name that might be a custom channel's gets no warning.
-func (l *library) unusedFiles() (warnings []string) {
+// findUnused lists the files that no job is likely to use, and warns about them. It skips a name that might be a custom channel's.
+func (l *library) findUnused() {
 	present := map[string]bool{}
 	for name := range l.sources {
 		present[normalize(name)] = true
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.sources)) {
 		key := path.Join(path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension))
+		var warning string
 		switch right, chosen := l.rightName(name, present), l.nearest(key, "", true); {
 		case isTemplate(name) && chosen != key:
-			warnings = append(warnings, fmt.Sprintf("%s: is unused, because %s has the default language; add its language to its name, as in %s",
-				name, chosen+extension, key+".en"+extension))
+			warning = fmt.Sprintf("%s: is unused, because %s has the default language; add its language to its name, as in %s",
+				name, chosen+extension, key+".en"+extension)
 		case right == "":
 		case isTemplate(name) && !isStrayLayout(name):
-			warnings = append(warnings, name+": is unused, unless a job names exactly this template and channel; did you mean "+right+"?")
+			warning = name + ": is unused, unless a job names exactly this template and channel; did you mean " + right + "?"
 		case isTemplate(name) || !isTemplate(right) || !isCopy(right, present):
-			warnings = append(warnings, name+": is unused; did you mean "+right+"?")
+			warning = name + ": is unused; did you mean " + right + "?"
+		}
+		if warning != "" {
+			l.unused = append(l.unused, name)
+			l.warnings = append(l.warnings, warning)
 		}
 	}
-	return warnings
+}
+
+// unusedNames implements sample.Unused.
+func (s *Set) unusedNames() []string {
+	l, _ := s.current() // while a file is broken, it is the previous version
+	return l.unused
 }
 
 // withRightName explains that a file such as sms_de.tmpl may fail to load because of its name.

@@ -247,8 +247,8 @@ func (in *inspection) report(severity slog.Level, node parse.Node, fault string)
 	at := location(nil, node)
 	line := at[:strings.LastIndex(at, ":")+1]
 	shown := slices.ContainsFunc(in.ofSample, func(f Finding) bool {
-		return f.Severity == severity && strings.Contains(f.Message, line) && strings.Contains(f.Message, " "+strings.Fields(node.String())[0]) &&
-			!strings.HasSuffix(f.Message, sampleName)
+		quotesNode := strings.Contains(f.Message, line) && strings.Contains(f.Message, " "+strings.Fields(node.String())[0])
+		return f.Severity == severity && quotesNode && !in.blamesSample[f]
 	})
 	if !shown {
 		in.add(severity, in.file.path, at+": "+node.String()+" "+fault)

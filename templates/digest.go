@@ -84,7 +84,7 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	for _, name := range []string{"cc", "bcc"} {
 		has := func(it item) bool { return !payloads.IsEmpty(it.kept[name]) || !payloads.IsEmpty(it.rendered[name]) }
 		if rendered != nil && rendered[name] == nil && slices.ContainsFunc(items, has) {
-			j.add(note{text: "the digest left out its items' " + name + ", who must not see the other items", unchecked: true})
+			j.add(note{text: "the digest left out its items' " + name + ", who must not see the other items", normalInDigest: true})
 		}
 	}
 	return rendered, err

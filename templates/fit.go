@@ -216,7 +216,8 @@ func (j *job) shortened(reason size.Excess) {
 	if j.sensitive {
 		j.cutSubject = &reason
 	}
-	j.add(note{text: "the message was shortened, because " + reason.Field + " " + reason.Rule})
+	// Check repeats the sample, which can make any digest too long.
+	j.add(note{text: "the message was shortened, because " + reason.Field + " " + reason.Rule, normalInDigest: true})
 }
 
 // longest returns the greatest length at which a digest's variables fit, but at least readableLength.

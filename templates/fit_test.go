@@ -419,6 +419,7 @@ func TestASensitiveSubjectIsNotCutAtScheduling(t *testing.T) {
 	set, p := load(t, "t/email.tmpl", "«subject:{{.Data.v}}»t"), payloadOf(t, variables{"v": strings.Repeat("a", 1001)})
 	_, err := set.Render(notifyq.Notification{Channel: "EMAIL", Payload: p, Sensitive: true})
 	require.ErrorContains(t, err, "subject must be at most 1000 bytes, and a sensitive message is never shortened")
+	require.IsType(t, &notifyq.InvalidError{}, err)
 	require.Len(t, deliver(t, set, &notifyq.Delivery{Channel: "EMAIL", Payload: p, Sensitive: true}).Subject, 1000, "it was accepted earlier")
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
@@ -48,6 +49,7 @@ type library struct {
 	catalogue *locale.Catalogue
 	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
 	warnings []string
+	unused   []string // see sample.Unused
 	cache    cache
 }
 
@@ -156,10 +158,10 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		}
 	}
 	if len(parsed)+len(catalogues) == 0 && !cfg.Reload {
-		return nil, errors.New("found no templates, such as welcome/email.tmpl")
+		return nil, content.ErrNoTemplates
 	}
 	l.catalogue, l.warnings = locale.Load(catalogues)
-	l.warnings = append(l.warnings, l.unusedFiles()...)
+	l.findUnused()
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
 		if l.files[key], err = l.compile(paths[key], key, parsed[key], l.layoutOf(key)); err != nil {
 			return nil, l.withRightName(paths[key], err)

@@ -14,8 +14,8 @@ type note struct {
 	text string
 	// refused makes scheduling fail. A worker still sends the job, which an earlier release may have accepted.
 	refused bool
-	// unchecked keeps Check from reporting it, because the template itself is right.
-	unchecked bool
+	// normalInDigest keeps Check from reporting it for a digest, because a correct template can cause it there.
+	normalInDigest bool
 }
 
 // noteMark surrounds a printed note. It has only digits, so that neither escaping nor a change of case alters it.

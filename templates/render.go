@@ -289,6 +289,14 @@ var (
 	valueFree = regexp.MustCompile(`^(can't evaluate field|wrong (type for value|number of args)|exceeded maximum template depth)`)
 )
 
+// missingError means that a template needs a value that the job lacks.
+type missingError struct {
+	location string
+	source   string // such as .Data.order
+}
+
+func (e *missingError) Error() string { return e.location + ": " + e.source + " is missing" }
+
 // describe rewrites an error of text/template, whose text may contain a variable's value.
 func describe(f *file, err error) error {
 	known, isKnown := errors.AsType[problem](err)
@@ -301,12 +309,13 @@ func describe(f *file, err error) error {
 	case found == nil:
 		return fmt.Errorf("%s: cannot be executed", f.path)
 	}
-	at, reason := found[1]+": "+cmp.Or(f.dates.texts[found[1]], found[2]), found[3]
+	source := cmp.Or(f.dates.texts[found[1]], found[2])
+	at, reason := found[1]+": "+source, found[3]
 	switch {
 	case isKnown:
 		return fmt.Errorf("%s %w", at, known)
 	case strings.HasPrefix(reason, "map has no entry"), strings.HasPrefix(reason, "nil "):
-		return fmt.Errorf("%s is missing", at)
+		return &missingError{location: found[1], source: source}
 	case valueFree.MatchString(reason):
 		return fmt.Errorf("%s: %s", at, reason)
 	}

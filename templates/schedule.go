@@ -3,6 +3,7 @@ package templates
 import (
 	"cmp"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -82,9 +83,17 @@ func (j *job) tooLong(f *file, excess *size.Excess) error {
 	case excess == nil:
 		return nil
 	case j.sensitive:
-		return fmt.Errorf("%s: %s %s, and %s", f.path, excess.Field, excess.Rule, content.NeverShortened)
+		return fmt.Errorf("%s: %s %s, and %w", f.path, excess.Field, excess.Rule, content.ErrNeverShortened)
 	}
 	return fmt.Errorf("%s: %s %s, and shortening its variables is not enough", f.path, excess.Field, excess.Rule)
+}
+
+// asInvalid converts a content.RenderError to the error that applications get.
+func asInvalid(err error) error {
+	if failed, ok := errors.AsType[*content.RenderError](err); ok {
+		return &notifyq.InvalidError{Field: "Payload", Rule: failed.Error()}
+	}
+	return err
 }
 
 const maxCacheBytes = 4 << 20

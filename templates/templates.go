@@ -83,7 +83,7 @@ func New(cfg Config) (*Set, error) {
 	s.samples = sample.NewSource(s.preview, func() map[string][]string {
 		l, _ := s.current() // while a file is broken, it is the previous version
 		return l.stems
-	}, s.display, s.renderItem)
+	}, s.unusedNames, s.display, s.renderItem)
 	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
 		l, _ := s.current()
 		return l.catalogue, l.locale
@@ -154,7 +154,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) error) (json.RawMessage, error) {
 	rendered, err := s.render(n, itemOptions{}, true)
 	if err != nil {
-		return nil, err
+		return nil, asInvalid(err)
 	}
 	if err = checkPayload(check, rendered); err == nil {
 		return rendered, nil
@@ -190,7 +190,8 @@ func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) er
 //
 // Results are cached, so a batch of jobs with the same variables is rendered once. Sensitive jobs are not cached.
 func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) {
-	return s.render(n, itemOptions{}, false)
+	rendered, err := s.render(n, itemOptions{}, false)
+	return rendered, asInvalid(err)
 }
 
 // itemOptions are what a worker would supply, which an inbox item does not have.
@@ -200,7 +201,10 @@ type itemOptions struct {
 }
 
 func (s *Set) renderItem(i *sample.Item) ([]byte, error) {
-	n := notifyq.Notification{Channel: "INBOX", Tenant: i.Tenant, TimeZone: i.TimeZone, Sensitive: i.Sensitive, Payload: i.Payload}
+	n := notifyq.Notification{Channel: notifyq.Channel(i.Channel), Tenant: i.Tenant, TimeZone: i.TimeZone, Sensitive: i.Sensitive, Payload: i.Payload}
+	if i.InDigest {
+		n.Digest = &notifyq.Digest{}
+	}
 	return s.render(n, itemOptions{i.PolicyZone, i.Untranslated}, false)
 }
 
@@ -232,7 +236,7 @@ func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators 
 		err = errNeverLinked
 	}
 	if err != nil {
-		return nil, &notifyq.InvalidError{Field: "Payload", Rule: content.CannotRender + err.Error()}
+		return nil, &content.RenderError{Cause: err}
 	}
 	return rendered.payload(), nil
 }

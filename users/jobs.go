@@ -187,6 +187,7 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, 
 	if inFallback {
 		refused = j.fallbacks[0]
 	}
+	// The built-in validator names the subscription in the field. An application's validator may only mention it in its text.
 	if field != "Recipient" && (!refused.device || !strings.Contains(field+broken.Rule, "subscription")) {
 		return nil, invalid(field, broken.Rule+" (channel "+string(refused.channel)+")")
 	}

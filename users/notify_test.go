@@ -274,4 +274,6 @@ func TestALongTextReachesEveryChannel(t *testing.T) {
 	n.Key, n.Sensitive = "b", true
 	_, err = a.Notify(t.Context(), n)
 	require.ErrorContains(t, err, "a sensitive message is never shortened")
+	require.ErrorContains(t, err, "invalid Template: cannot be rendered: ")
+	require.IsType(t, &notifyq.InvalidError{}, err)
 }

@@ -120,7 +120,7 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 			}
 			p.lenient = true
 			if err := p.worksForSomebody(audience, channel+notifyq.Channel(stem[min(len(channel), len(stem)):]), digest); err != nil {
-				return err
+				return templateRefusal(err)
 			}
 		}
 	}
@@ -249,7 +249,7 @@ func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) er
 	strict := content.WithTemplate(s.extra, s.template, content.User{ID: u.ID, Name: u.Name})
 	_, err := p.renderPayload(strict, u, to.channel, digest)
 	if err == nil || !p.lenient || isTooLong(err) {
-		return err
+		return templateRefusal(err)
 	}
 	renders := func(locale string) bool { // a lenient job may be too long
 		_, err := p.renderWith(s.extra, &User{ID: u.ID, Name: u.Name, Locale: locale, TimeZone: u.TimeZone}, to.channel, digest)
@@ -285,15 +285,27 @@ func (p *payloads) measure(to *contact, payload []byte) {
 
 // ruleOf returns why a template failed, without the words that introduce a refusal.
 func ruleOf(err error) string {
+	if failed, ok := errors.AsType[*content.RenderError](err); ok {
+		return failed.Cause.Error()
+	}
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		return strings.TrimPrefix(broken.Field+" "+broken.Rule, broken.Field+" "+content.CannotRender)
+		return broken.Field + " " + broken.Rule
 	}
 	return err.Error()
 }
 
+// isTooLong reports whether a template failed only because a sensitive message does not fit its channel.
 func isTooLong(err error) bool {
-	broken, ok := errors.AsType[*notifyq.InvalidError](err)
-	return ok && strings.HasSuffix(broken.Rule, content.NeverShortened)
+	failed, ok := errors.AsType[*content.RenderError](err)
+	return ok && errors.Is(failed.Cause, content.ErrNeverShortened)
+}
+
+// templateRefusal converts a content.RenderError to the error that refuses a notice.
+func templateRefusal(err error) error {
+	if failed, ok := errors.AsType[*content.RenderError](err); ok {
+		return invalid("Template", failed.Error())
+	}
+	return err
 }
 
 // renders is a core.Renders.
@@ -332,15 +344,16 @@ func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channe
 	if channel == Inbox {
 		return p.renderInbox(payload, u, false)
 	}
-	rendered, err := p.set.Render(notifyq.Notification{
-		Channel: channel, Payload: payload, TimeZone: u.TimeZone, Digest: digest, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
+	rendered, err := sample.RenderItem(p.set, &sample.Item{
+		Channel: string(channel), Payload: payload, TimeZone: u.TimeZone, InDigest: digest != nil, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
 	})
 	return rendered, renamed("Template", err)
 }
 
 func (p *payloads) renderInbox(payload []byte, u *User, untranslated bool) ([]byte, error) {
 	rendered, err := sample.RenderItem(p.set, &sample.Item{
-		Payload: payload, TimeZone: u.TimeZone, PolicyZone: p.zone, Sensitive: p.notice.Sensitive, Tenant: p.tenant, Untranslated: untranslated,
+		Channel: string(Inbox), Payload: payload, TimeZone: u.TimeZone, PolicyZone: p.zone,
+		Sensitive: p.notice.Sensitive, Tenant: p.tenant, Untranslated: untranslated,
 	})
 	return rendered, renamed("Template", err)
 }
@@ -356,7 +369,7 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 	}
 	item, err := try(false)
 	if err == nil || !p.lenient || !slices.Contains(sample.Files(p.set)[p.notice.Template], "inbox") {
-		return item, err
+		return item, templateRefusal(err)
 	}
 	if item, _ = try(true); item != nil {
 		p.warn(Inbox, "the default language was used: "+ruleOf(err))

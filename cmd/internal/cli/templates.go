@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/templates"
 )
 
@@ -80,8 +81,8 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 	} else if err != nil {
 		text := strings.TrimPrefix(err.Error(), "templates: ")
 		finding := templates.Finding{Severity: slog.LevelError, Message: text}
-		if file := leadingFile.FindString(text); !strings.HasPrefix(text, "found no") {
-			finding.File = file
+		if !errors.Is(err, content.ErrNoTemplates) { // every other error starts with its file
+			finding.File = leadingFile.FindString(text)
 		}
 		return []templates.Finding{finding}, nil
 	}

@@ -14,13 +14,17 @@ type Renderer func(file string, digest bool) (channel string, payload []byte, er
 type Source struct {
 	render  Renderer
 	files   func() map[string][]string
+	unused  func() []string
 	display func(*Job) ([]byte, string, error)
 	item    func(*Item) ([]byte, error)
 }
 
-// NewSource returns a Source for [Of], [Files], [Display] and [RenderItem].
-func NewSource(r Renderer, files func() map[string][]string, display func(*Job) ([]byte, string, error), item func(*Item) ([]byte, error)) Source {
-	return Source{r, files, display, item}
+// NewSource returns a Source for [Of], [Files], [Unused], [Display] and [RenderItem].
+func NewSource(
+	r Renderer, files func() map[string][]string, unused func() []string,
+	display func(*Job) ([]byte, string, error), item func(*Item) ([]byte, error),
+) Source {
+	return Source{r, files, unused, display, item}
 }
 
 func (s *Source) sampleSource() *Source { return s }
@@ -34,6 +38,9 @@ func Of(set Set) Renderer { return set.sampleSource().render }
 // Files returns, for each template, the channels that have a file in the default language. They are spelled as [Stem] returns
 // them. The result must not be modified.
 func Files(set Set) map[string][]string { return set.sampleSource().files() }
+
+// Unused returns the paths of the files that no job is likely to use. The result must not be modified.
+func Unused(set Set) []string { return set.sampleSource().unused() }
 
 // SourceOf returns the Source in set.
 func SourceOf(set Set) *Source { return set.sampleSource() }
@@ -54,15 +61,16 @@ type Job struct {
 // empty if they could not be loaded.
 func Display(s *Source, j *Job) (payload []byte, version string, err error) { return s.display(j) }
 
-// Item is an inbox item, which no worker renders.
+// Item is a notice's message for one user and channel.
 type Item struct {
-	Tenant, TimeZone, PolicyZone string
-	Sensitive                    bool
-	Untranslated                 bool // it gets the default language, but still its reader's formats
-	Payload                      []byte
+	Channel, Tenant, TimeZone string
+	PolicyZone                string // for an inbox item, which no worker renders
+	Sensitive, InDigest       bool
+	Untranslated              bool // it gets the default language, but still its reader's formats
+	Payload                   []byte
 }
 
-// RenderItem is the Render method of set, with the time zone of the item's policy.
+// RenderItem is like the Render method of set, but a template that fails gives a *content.RenderError.
 func RenderItem(set Set, item *Item) ([]byte, error) { return set.sampleSource().item(item) }
 
 // MissingFile is a channel of a category for which the category's template has no file in the default language.

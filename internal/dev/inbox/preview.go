@@ -24,6 +24,7 @@ type preview struct {
 	Digest   bool
 	Error    string
 	Version  uint32 // changes with the files
+	unused   []string
 }
 
 type findings []templates.Finding
@@ -38,15 +39,14 @@ func (all findings) Of(severity string) (messages []string) {
 	return messages
 }
 
-// Unused reports whether no job is likely to use the file.
-func (all findings) Unused() bool {
-	return slices.ContainsFunc(all, func(f templates.Finding) bool { return strings.HasPrefix(f.Message, f.File+": is unused") })
-}
+// Unused reports whether no job is likely to use a file.
+func (v *preview) Unused(file string) bool { return slices.Contains(v.unused, file) }
 
 // directory is the result of checking one version of the templates.
 type directory struct {
 	checksum uint32
 	files    map[string]findings
+	unused   []string
 	set      *templates.Set
 	err      error
 }
@@ -62,6 +62,7 @@ func (in *Inbox) checkTemplates() *directory {
 	}
 	cfg.Logger, cfg.Reload = slog.New(slog.DiscardHandler), true // an empty directory is no error here
 	if d.set, d.err = templates.New(cfg); d.err == nil {
+		d.unused = sample.Unused(d.set)
 		for _, f := range d.set.Check() {
 			d.files[f.File] = append(d.files[f.File], f)
 		}
@@ -94,7 +95,7 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 
 // showPreview renders one file, or shows why it is broken.
 func (p *page) showPreview(d *directory, selected string, digest bool) {
-	v := &preview{Files: d.files, Selected: selected, Digest: digest, Version: d.checksum}
+	v := &preview{Files: d.files, Selected: selected, Digest: digest, Version: d.checksum, unused: d.unused}
 	p.Preview = v
 	if selected == "" && len(v.Files) > 0 {
 		v.Selected = slices.Min(slices.Collect(maps.Keys(v.Files)))

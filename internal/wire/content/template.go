@@ -21,6 +21,9 @@ const TemplateMember = "$notifyqTemplate"
 // ErrUnrendered is wrapped by a Prepare hook that cannot render a template. The job then waits for a worker that can.
 var ErrUnrendered = errors.New("the template was not rendered")
 
+// ErrNoTemplates is wrapped by templates.New for an empty directory.
+var ErrNoTemplates = errors.New("found no templates, such as welcome/email.tmpl")
+
 // Warnings collects what a Prepare hook wants stored with its job. It is safe for concurrent use.
 type Warnings struct {
 	// PolicyZone is the time zone of the job's policy, for [PolicyZone].
@@ -181,9 +184,6 @@ func ReplaceUser(payload []byte, u User) []byte {
 // IsLenient reports whether [WithTemplate] returned payload for a lenient user.
 func IsLenient(payload []byte) bool { return bytes.HasSuffix(payload, []byte(`,"lenient":true}}}`)) }
 
-// NeverShortened ends the error for a sensitive message that is too long.
-const NeverShortened = "a sensitive message is never shortened"
-
 // MayBeTemplate is the part of [IsTemplate] that needs no parsing.
 func MayBeTemplate(payload []byte) bool {
 	return bytes.Contains(payload, []byte(TemplateMember)) || mayEscapeMember(payload)
@@ -218,5 +218,11 @@ func mayEscapeMember(payload []byte) bool {
 	}
 }
 
-// CannotRender starts the rule of a template's refusal, before its cause.
-const CannotRender = "cannot be rendered: "
+// RenderError is why scheduling cannot render a job's template. Public functions return a notifyq.InvalidError with its text
+// as the rule. It does not wrap its cause, which may itself be an InvalidError for another field.
+type RenderError struct{ Cause error }
+
+func (e *RenderError) Error() string { return "cannot be rendered: " + e.Cause.Error() }
+
+// ErrNeverShortened is wrapped by the Cause of a RenderError for a sensitive message that is too long.
+var ErrNeverShortened = errors.New("a sensitive message is never shortened")
