@@ -22,17 +22,23 @@ var templateFuncs = template.FuncMap{
 	"recipient": maskedRecipient, "masked": maskedText, "key": mask.Key, "cause": causeOf,
 	"maskedReason": maskedReason, "actionLabel": actionLabel, "inDigest": inDigest, "statusBadge": statusBadge,
 	"activity": activityURL, "group": groupURL, "groupQuery": groupQuery, "assetVersion": func() string { return assetVersion },
-	"form": func(v view, action, button, why string) reasonForm { return reasonForm{v, action, button, why} },
+	"form": newReasonForm, "irreversibleForm": newIrreversibleForm,
 }
 
 // reasonForm is the template data for a form that asks for a reason and confirms an action.
 type reasonForm struct {
 	view
 	Action, Button, Why string
+	Irreversible        bool // the form warns that the action cannot be undone
 }
 
-// Irreversible reports whether the form warns that the action cannot be undone.
-func (f reasonForm) Irreversible() bool { return strings.HasSuffix(f.Why, "cannot be undone.") }
+func newReasonForm(v view, action, button, why string) reasonForm {
+	return reasonForm{view: v, Action: action, Button: button, Why: why}
+}
+
+func newIrreversibleForm(v view, action, button, why string) reasonForm {
+	return reasonForm{view: v, Action: action, Button: button, Why: why, Irreversible: true}
+}
 
 const readable = "2006-01-02 15:04:05 UTC"
 
@@ -55,10 +61,8 @@ func timeElement(t time.Time, class, text string) template.HTML {
 // clocks matches the timestamps in Explain texts.
 var clocks = regexp.MustCompile(`( at )?\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
 
-// markTimes escapes text and wraps its timestamps in time elements; "at" and a time become a relative time. It drops
-// the reference to the last error, which the page already shows.
+// markTimes escapes text and wraps its timestamps in time elements; "at" and a time become a relative time.
 func markTimes(text string) template.HTML {
-	text = strings.Replace(text, ": see its last error.", ".", 1)
 	return template.HTML(clocks.ReplaceAllStringFunc(template.HTMLEscapeString(text), func(found string) string { //nolint:gosec // escaped
 		stamp, relative := strings.CutPrefix(found, " at ")
 		t, err := time.Parse(readable, stamp)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -78,7 +77,7 @@ func (s *site) group(req *request) error {
 	}
 	ctx, cancel := context.WithTimeout(req.ctx(), progressTimeout)
 	defer cancel()
-	page.GroupProgress, err = group.Progress(ctx)
+	page.GroupProgress, err = group.Progress(grouppolicy.WithoutAdvice(ctx))
 	if errors.Is(err, notifyq.ErrNotFound) || isInvalid(err) {
 		s.listGroups(req, page)
 		req.render(http.StatusOK, "groups", "Groups", page)
@@ -213,8 +212,3 @@ func (p *groupPage) Figures() []figure {
 
 // heldByGroup reports whether a worker has postponed the job indefinitely because its group is paused.
 func heldByGroup(j *notifyq.Job) bool { return j.Group != "" && j.NextAttemptAt.Year() == 9999 }
-
-// Hint returns the warning without its advice for other interfaces. The page has links instead.
-func (p *groupPage) Hint() string {
-	return strings.Replace(p.Warning, " "+grouppolicy.SelectTenants, "", 1)
-}

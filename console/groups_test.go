@@ -87,7 +87,10 @@ func TestGroupPageReachesAllTenants(t *testing.T) {
 	}
 	page := b.get("groups?name=a%26b")
 	require.Contains(t, page, "Other tenants have this group")
+	require.NotContains(t, page, "InAllTenants", "the page has links instead")
 	page = b.follow(page, "Open this group in all tenants")
+	require.Contains(t, page, `<button class="danger">Cancel group`)
+	require.Contains(t, page, `<button>Pause group`)
 	require.Contains(t, page, "0 of 2 jobs finished")
 	_, page = b.post(b.target(page, "groups/pause"), nil)
 	require.Contains(t, b.follow(page, "2 tenants with jobs"), ">Paused</span>")

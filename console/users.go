@@ -211,11 +211,6 @@ type userPage struct {
 	reasons map[uuid.UUID]string // of the cancelled jobs
 }
 
-// Text omits the caveat that every sent job has, because the page shows it once.
-func (*userPage) Text(o person.Outcome) string {
-	return strings.Replace(o.Text, " "+diagnose.Unconfirmed, "", 1)
-}
-
 // Caveat explains "Sent", or returns "" if no outcome has that badge.
 func (p *userPage) Caveat() string {
 	for i := range p.Notices {
@@ -253,7 +248,7 @@ func (p *userPage) Badge(o person.Outcome) badge {
 
 func (u *userRequest) show(revealed bool) error {
 	cursor := u.r.URL.Query().Get("cursor")
-	p, err := u.users.Explain(u.ctx(), u.id, person.ExplainParams{Cursor: cursor})
+	p, err := u.users.Explain(diagnose.WithoutCaveat(u.ctx()), u.id, person.ExplainParams{Cursor: cursor}) // see Caveat
 	if err != nil {
 		return err
 	}

@@ -46,7 +46,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 		{"delivering", func() job {
 			first = held("NARROW")
 			return first
-		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` and is processing it\. If this takes too long, check the worker's logs\.`},
+		}, `PROCESSING: a worker claimed the job at ` + when + ` and is processing it\. Worker: \S+\. If this takes too long, check the worker's logs\.`},
 		{"next", func() job {
 			return c.schedule("next", on("NARROW"))
 		}, `PENDING: the job is due and first among its tenant's jobs\. A worker with free capacity will claim it on the tenant's next turn\. If it stays pending, .+ start another worker\.`},
@@ -72,8 +72,8 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			brief.kill()
 			narrow.kill()
 			return first
-		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` and is now offline\. Another worker will recover the job after its lease expires at ` + later +
-			`\. No running worker is registered for the NARROW channel\. Start one\.`},
+		}, `PROCESSING: a worker claimed the job at ` + when + ` and is now offline\. Another worker will recover the job after its lease expires at ` + later +
+			`\. Worker: \S+\. No running worker is registered for the NARROW channel\. Start one\.`},
 		{"no_known_worker", func() job {
 			return c.schedule("phone-17", on("PUSH"))
 		}, `PENDING: no running worker is registered for the PUSH channel\. Check the channel name, or start a worker .+ channel\.`},
@@ -128,7 +128,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			_, err := s.db.Pool.Exec(t.Context(), expire, second.ID)
 			require.NoError(t, err)
 			return second
-		}, `PROCESSING: worker \S+ claimed the job at ` + when + ` but recorded no result before the lease expired\. The next maintenance.+\. No running worker is registered for the BRIEF channel\. Start one\.`},
+		}, `PROCESSING: a worker claimed the job at ` + when + ` but recorded no result before the lease expired\. The next maintenance.+\. Worker: \S+\. No running worker is registered for the BRIEF channel\. Start one\.`},
 	} {
 		j := r.arrange()
 		c.shows(j.ID, r.code)

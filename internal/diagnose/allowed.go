@@ -44,7 +44,7 @@ func (s *snapshot) webhooksHeld() (held bool) {
 
 func describeNotAllowed(s *jobState) Cause {
 	c := Cause{
-		Text:   s.afterRedrive() + "The worker's list of allowed recipients refused the job at " + formatTime(s.Job.FinishedAt) + ": see its last error.",
+		Text:   s.afterRedrive() + "The worker's list of allowed recipients refused the job at " + formatTime(s.Job.FinishedAt) + ".",
 		Advice: s.redrive("If the job should be sent, have its recipients added to the list, and redrive it."),
 	}
 	if s.inDoubt() {

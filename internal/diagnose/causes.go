@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"time"
 
@@ -423,8 +424,15 @@ var badEndings = map[CauseCode]string{
 	CauseBounced: ", but it bounced", CauseDropped: ", but it was dropped", CauseComplained: ", but it was reported as spam",
 }
 
-// Unconfirmed is part of the text of a sent job without a delivery report. A page that lists many such jobs says it once.
+// Unconfirmed is the caveat in the text of a sent job without a delivery report.
 const Unconfirmed = "This does not confirm that it reached the recipient."
+
+type withoutCaveatKey struct{}
+
+// WithoutCaveat returns a context in which Explain omits [Unconfirmed]. A page that lists many jobs says it once.
+func WithoutCaveat(ctx context.Context) context.Context {
+	return context.WithValue(ctx, withoutCaveatKey{}, true)
+}
 
 func describeSent(s *jobState) Cause {
 	at := formatTime(s.Job.FinishedAt)
@@ -434,7 +442,9 @@ func describeSent(s *jobState) Cause {
 	}
 	c.Text += badEndings[CauseCode(s.Job.DeliveryState)] + "."
 	if s.Job.DeliveryState == "" {
-		c.Text += " " + Unconfirmed
+		if !s.withoutCaveat {
+			c.Text += " " + Unconfirmed
+		}
 		c.Do = "Search the provider's logs for the provider ID or the job ID."
 	}
 	return c
@@ -448,7 +458,7 @@ func describeFailed(s *jobState) Cause {
 		return Cause{Text: s.expiredText(), Advice: s.sendAgain()}
 	}
 	return Cause{
-		Text: s.afterRedrive() + "The provider permanently rejected the job at " + formatTime(s.Job.FinishedAt) + ": see its last error.",
+		Text: s.afterRedrive() + "The provider permanently rejected the job at " + formatTime(s.Job.FinishedAt) + ".",
 		// A redrive sends the same payload to the same recipient, so the advice covers both cases.
 		Advice: s.redrive("If the recipient or payload is wrong, schedule a corrected notification. Otherwise, fix the error and redrive it."),
 	}
@@ -473,7 +483,7 @@ func describeDeadLettered(s *jobState) Cause {
 	case job.Reason == reasonLeaseExpired:
 		text = s.afterRedrive() + text + " because its lease expired before a worker recorded a result."
 	default:
-		text = s.afterRedrive() + text + " after " + count(int(job.AttemptCount), "attempt") + ": see its last error."
+		text = s.afterRedrive() + text + " after " + count(int(job.AttemptCount), "attempt") + "."
 	}
 	return Cause{Text: text, Advice: s.redrive(do)}
 }

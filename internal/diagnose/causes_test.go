@@ -124,11 +124,11 @@ var ownCauses = map[CauseCode]causeCase{
 		"Search the provider's logs for the provider ID or the job ID.", "",
 	},
 	CauseFailed: {
-		endedAs(store.StatusFailed, "refused"), "The provider permanently rejected the job at {now}: see its last error.",
+		endedAs(store.StatusFailed, "refused"), "The provider permanently rejected the job at {now}.",
 		"If the recipient or payload is wrong, schedule a corrected notification. Otherwise, fix the error and redrive it.", "notifyq redrive {job}",
 	},
 	CauseDeadLettered: {
-		endedAs(store.StatusDeadLettered, "exhausted"), "The job was dead-lettered at {now} after 3 attempts: see its last error.",
+		endedAs(store.StatusDeadLettered, "exhausted"), "The job was dead-lettered at {now} after 3 attempts.",
 		"To retry the job, redrive it.", "notifyq redrive {job}",
 	},
 	CauseCancelled: {

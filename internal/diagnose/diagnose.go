@@ -77,7 +77,7 @@ var (
 	contactOperator  = Advice{Do: "If this takes too long, contact your notifyq operator."}
 	askForEvent      = Advice{Do: "This affects neither the notification nor your own webhook endpoints. If you rely on the event, ask your notifyq operator to publish it again."}
 	scheduleAgain    = Advice{Do: "Schedule a new notification if it is still needed."}
-	seeLastError     = Advice{Do: "See its last error."} // the CLI matches this sentence
+	seeLastError     = Advice{Do: "See its last error."} // the CLI prints the error instead
 	searchPolicyLogs = Advice{Do: "Search the workers' logs for policy.unusable. A worker may lack time zone data or the URL for unsubscribe links."}
 )
 

@@ -18,6 +18,7 @@ import (
 // jobState is the input to the rules of Explain. The rules do no I/O.
 type jobState struct {
 	store.Situation
+	withoutCaveat bool // see WithoutCaveat
 
 	// Set only if the job's fallback, primary or digest exists.
 	related *store.Job
@@ -49,7 +50,7 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 	if err != nil || !ok {
 		return nil, nil, err
 	}
-	s := &jobState{Situation: situation}
+	s := &jobState{Situation: situation, withoutCaveat: ctx.Value(withoutCaveatKey{}) != nil}
 	if s.Job.Status == store.StatusPending {
 		s.Job.Warning = jobWarning(s.Job.Channel, servedChannels(s.Workers))
 	}

@@ -90,10 +90,10 @@ func TestCauseReportsFailureAfterRedrive(t *testing.T) {
 	t.Parallel()
 	job := store.Job{Status: store.StatusDeadLettered, AttemptCount: 2, FinishedAt: now, RedriveCount: 1, LastRedrivenAt: now.Add(-time.Minute)}
 	again := explainJob(job, store.Situation{Now: now})[0]
-	require.Equal(t, "The job failed again after a redrive at 2026-12-20 03:13:00 UTC. The job was dead-lettered at 2026-12-20 03:14:00 UTC after 2 attempts: see its last error.", again.Text)
+	require.Equal(t, "The job failed again after a redrive at 2026-12-20 03:13:00 UTC. The job was dead-lettered at 2026-12-20 03:14:00 UTC after 2 attempts.", again.Text)
 	job.RedriveCount = 0
 	first := explainJob(job, store.Situation{Now: now})[0]
-	require.Equal(t, "The job was dead-lettered at 2026-12-20 03:14:00 UTC after 2 attempts: see its last error.", first.Text)
+	require.Equal(t, "The job was dead-lettered at 2026-12-20 03:14:00 UTC after 2 attempts.", first.Text)
 	require.NotEqual(t, first.Do, again.Do)
 
 	job = store.Job{Status: store.StatusFailed, FinishedAt: now, RedriveCount: 2, LastRedrivenAt: now.Add(-time.Minute)}

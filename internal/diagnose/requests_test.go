@@ -83,7 +83,7 @@ func overQuota(p tenant.Period) change {
 }
 
 const (
-	rejected      = " The provider permanently rejected the job at {now}: see its last error."
+	rejected      = " The provider permanently rejected the job at {now}."
 	itsFallback   = "The job's fallback, job {related}, "
 	fallbackOf    = "The job is the fallback for job {related}"
 	digested      = "The job was included in digest {related} at {now} and is not sent separately. The digest "

@@ -169,14 +169,14 @@ func (s *session) explainJob(ctx context.Context, f *found) error {
 
 // sentence formats a cause and its advice, adding a command where one applies.
 func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string {
-	text := s.clocks(strings.TrimSuffix(strings.TrimSuffix(c.Text, "."), ": see its last error"))
+	text := s.clocks(strings.TrimSuffix(c.Text, "."))
 	do := withCommand(string(c.Do), c.Command)
 	switch c.Code {
 	case "channel_paused", "cancelled":
 		text += by(c.By, c.Reason)
 	case "delivering", "worker_gone":
 		if c.By != "" {
-			text = strings.Replace(text, "A worker", "Worker "+string(c.By), 1)
+			text += ". Worker: " + string(c.By)
 		}
 	case "sent":
 		if j.Warning != "" {
@@ -185,9 +185,12 @@ func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string
 		if j.ProviderID != "" && j.DeliveryState == "" {
 			do = "Search the provider's logs for " + string(j.ProviderID)
 		}
-	case "failed", "dead_lettered", "retry":
+	case "failed", "dead_lettered":
 		text += lastError(j.LastError)
-		if do == "See its last error." {
+	case "retry":
+		text += lastError(j.LastError)
+		expiresFirst := !j.ExpiresAt.IsZero() && !c.Until.Before(j.ExpiresAt.Time)
+		if c.Command == "" && !expiresFirst { // the advice only refers to the last error
 			do = ""
 		}
 	case "provider_left_alone", "circuit_open", "throttled":

@@ -58,18 +58,28 @@ func TestExplainPrintsMainCauseFirst(t *testing.T) {
 		},
 		{
 			aJob(jobID, "PENDING", `"lastError":"421 try later"`),
-			`{"code":"retry","text":"2 of 5 attempts failed. The next one comes at 2026-01-02 03:30:00 UTC.","do":"See its last error.","until":"2026-01-02T03:30:00Z"}`,
+			`{"code":"retry","text":"2 of 5 attempts failed. The next one comes at 2026-01-02 03:30:00 UTC.","do":"Read the error.","until":"2026-01-02T03:30:00Z"}`,
 			`PENDING: 2 of 5 attempts failed. The next one comes at 03:30 (in 4 min). Last error: "421 try later".`,
 		},
 		{
+			aJob(jobID, "PENDING", `"lastError":"timeout"`),
+			`{"code":"retry","text":"1 call got no response at 2026-01-02 03:25:50 UTC.","do":"Send it now.","command":"notifyq send-now x","until":"2026-01-02T03:30:00Z"}`,
+			`PENDING: 1 call got no response at 03:25 (10 s ago). Last error: "timeout". Send it now: notifyq send-now x`,
+		},
+		{
+			aJob(jobID, "PENDING", `"lastError":"421 try later"`, `"expiresAt":"2026-01-02T03:30:00Z"`),
+			`{"code":"retry","text":"The job expires at 2026-01-02 03:30:00 UTC.","do":"Schedule another.","until":"2026-01-02T03:30:00Z"}`,
+			`PENDING: the job expires at 03:30 (in 4 min). Last error: "421 try later". Schedule another.`,
+		},
+		{
 			aJob(jobID, "FAILED", `"lastError":"550 no such user"`),
-			`{"code":"failed","text":"The provider permanently rejected the job at 2026-01-01 23:00:00 UTC: see its last error.","do":"Fix the error and redrive it.","command":"notifyq redrive ` + jobID + `"}`,
+			`{"code":"failed","text":"The provider permanently rejected the job at 2026-01-01 23:00:00 UTC.","do":"Fix the error and redrive it.","command":"notifyq redrive ` + jobID + `"}`,
 			`FAILED: the provider permanently rejected the job at 2026-01-01 23:00 (4 h ago). Last error: "550 no such user". Fix the error and redrive it: notifyq redrive ` + jobID,
 		},
 		{
 			aJob(jobID, "PROCESSING"),
 			`{"code":"delivering","text":"A worker claimed the job at 2026-01-02 03:25:50 UTC and is processing it.","do":"If it takes too long, look at that worker's log.","by":"w-3","until":"2026-01-02T03:30:00Z"}`,
-			`PROCESSING: worker w-3 claimed the job at 03:25 (10 s ago) and is processing it. If it takes too long, look at that worker's log.`,
+			`PROCESSING: a worker claimed the job at 03:25 (10 s ago) and is processing it. Worker: w-3. If it takes too long, look at that worker's log.`,
 		},
 		{
 			aJob(jobID, "SENT", `"providerId":"SM1"`),

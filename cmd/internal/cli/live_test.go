@@ -251,7 +251,7 @@ func TestExplainMergesDetailsIntoTheAPIsSentences(t *testing.T) {
 		{
 			`update @notification_queue set status = 1, claim_token = gen_random_uuid(), locked_by = 'w', locked_at = now(),
 				leased_until = now() + interval '1 hour'`,
-			`^PROCESSING: worker w claimed the job at ` + clock,
+			`^PROCESSING: a worker claimed the job at ` + clock + `.* Worker: w\.`,
 		},
 		{finishSQL(store.StatusFailed), `^FAILED: .* at ` + clock + `\. Last error: "-550`},
 	} {

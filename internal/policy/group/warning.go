@@ -18,8 +18,15 @@ import (
 // namesShown is the number of tenants or groups that a warning names.
 const namesShown = 3
 
-// SelectTenants is the advice that follows a list of other tenants.
-const SelectTenants = "Select a tenant or all tenants (Go: InTenant or InAllTenants; HTTP: tenant or allTenants=true; CLI: -tenant or -all-tenants)."
+// selectTenants is the advice that follows a list of other tenants.
+const selectTenants = "Select a tenant or all tenants (Go: InTenant or InAllTenants; HTTP: tenant or allTenants=true; CLI: -tenant or -all-tenants)."
+
+type withoutAdviceKey struct{}
+
+// WithoutAdvice returns a context in which a warning does not say how to select tenants. The console has links instead.
+func WithoutAdvice(ctx context.Context) context.Context {
+	return context.WithValue(ctx, withoutAdviceKey{}, true)
+}
 
 // Target is the group that a caller addressed.
 type Target struct {
@@ -37,6 +44,7 @@ type Match struct {
 	Tenants int
 
 	target    Target
+	advises   bool     // see WithoutAdvice
 	found     bool     // it has jobs, or inbox items that wait
 	others    []string // some other tenants that have jobs in the group
 	ownPauses []string // if the target is all tenants, those that are also paused alone
@@ -47,6 +55,7 @@ type Match struct {
 // Find looks up a target. If it has no jobs, Find also looks for what the caller may have meant.
 func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Match, err error) {
 	m.target = t
+	m.advises = ctx.Value(withoutAdviceKey{}) == nil
 	if m.GroupState, err = s.GroupState(ctx, q, t.GroupKey); err != nil {
 		return m, err
 	}
@@ -134,7 +143,8 @@ func (m *Match) Warning(action store.GroupAction) string {
 	say(resumes && m.StaysPaused(), "The group stays paused, because an operator paused it in all tenants. It must be resumed in all tenants.")
 	say(resumes && m.found && m.PausedAt.IsZero() && !m.StaysPaused(), "Nothing was resumed: the group was not paused"+m.placeOfPause()+".")
 	say(m.found && m.others != nil, "This covers only the default tenant's jobs.")
-	say(m.others != nil, "Other tenants have this group: "+list(m.others)+". "+SelectTenants)
+	say(m.others != nil, "Other tenants have this group: "+list(m.others)+".")
+	say(m.others != nil && m.advises, selectTenants)
 	say(len(m.spellings) > 0, "Group names are case-sensitive. Did you mean "+list(m.spellings)+"?")
 	say(m.ownPauses != nil && (resumes || action == ""),
 		"These tenants have their own pause, which must be resumed in each tenant: "+list(m.ownPauses)+".")
