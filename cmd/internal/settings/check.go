@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/publishers/webhook"
 )
@@ -148,7 +148,11 @@ func (c *checker) checkWebhook() {
 	}
 	cfg := webhook.Config{URL: c.s.WebhookURL, Secrets: []string{spareSecret}, AllowCIDRs: c.s.WebhookAllowCIDRs}
 	if _, err := webhook.New(cfg); err != nil {
-		c.add("WEBHOOK_URL", strings.ReplaceAll(ruleOf(err).Error(), "AllowCIDRs", "WEBHOOK_ALLOW_CIDRS"))
+		rule := ruleOf(err).Error()
+		if rule == httpclient.RuleNotPublic {
+			rule = "must point to the public internet, or to a range in WEBHOOK_ALLOW_CIDRS"
+		}
+		c.add("WEBHOOK_URL", rule)
 	}
 }
 

@@ -21,6 +21,10 @@ var badPorts = []uint16{
 // maxURLBytes is a length that common servers and proxies accept.
 const maxURLBytes = 2048
 
+// RuleNotPublic is the rule of [Guard.Target] for a private host. It names a field that some readers cannot set, so their
+// callers recognize this constant and say something else.
+const RuleNotPublic = "must point to the public internet, or to a range in AllowCIDRs"
+
 // Target parses an allowed URL, or returns the rule it violates. It checks IP literals and local names; Control
 // checks other names after resolution.
 func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
@@ -61,11 +65,10 @@ func validPort(u *url.URL) bool {
 }
 
 func (g Guard) brokenHostRule(host string) string {
-	const refused = "must point to the public internet, or to a range in AllowCIDRs"
 	if addr, err := netip.ParseAddr(host); err == nil {
 		switch {
 		case !g.Allows(addr):
-			return refused
+			return RuleNotPublic
 		case addr.Zone() != "" && !baseurl.IsHostname(addr.Zone()): // otherwise net/http would reject it for every event
 			return "must have a zone of letters, digits, '-', '_' and '.'"
 		}
@@ -82,12 +85,12 @@ func (g Guard) brokenHostRule(host string) string {
 		return "must have a host name or an IP address in standard notation"
 	case last == "localhost":
 		if !g.Allows(netip.MustParseAddr("127.0.0.1")) && !g.Allows(netip.IPv6Loopback()) {
-			return refused
+			return RuleNotPublic
 		}
 	case last == "internal", last == "local", strings.HasSuffix(strings.Join(labels, "."), "home.arpa"):
 		// These names exist only in private networks, for example metadata.google.internal.
 		if len(g.Allow) == 0 {
-			return refused
+			return RuleNotPublic
 		}
 	}
 	return ""
