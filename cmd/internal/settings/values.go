@@ -218,7 +218,7 @@ func apiKeys(into *[]auth.Key) value {
 	return value{"key:tenant:scope+scope,… with the scopes schedule, read, reveal, operate, users and tenants", func(given string) error {
 		keys, err := auth.ParseKeys(joinLines(given))
 		if err != nil {
-			return errors.New(strings.TrimPrefix(err.Error(), "API_KEYS: "))
+			return err
 		}
 		if len(keys) == 0 {
 			return errors.New("must contain at least one key")

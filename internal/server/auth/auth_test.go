@@ -40,7 +40,7 @@ func TestMalformedKeysAreRejectedWithoutBeingEchoed(t *testing.T) {
 		"SECRET-0123456789:a\xff:read", "SECRET-0123456789:acme:read read", "good-key-0123456:other:operate",
 	} {
 		_, err := ParseKeys(good + "," + bad)
-		require.ErrorContains(t, err, "API_KEYS: key 2 ", bad)
+		require.ErrorContains(t, err, "key 2 ", bad)
 		require.NotContains(t, err.Error(), "SECRET")
 		require.NotContains(t, err.Error(), "good-key")
 	}
@@ -111,7 +111,7 @@ func FuzzParseKeys(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		keys, err := ParseKeys(text)
 		if err != nil {
-			if !strings.HasPrefix(err.Error(), "API_KEYS: key ") {
+			if !strings.HasPrefix(err.Error(), "key ") {
 				t.Fatal(err)
 			}
 			return

@@ -56,8 +56,8 @@ const Anonymous = apikey.Anonymous
 //
 // A key is 16 to 256 visible ASCII characters other than colon and comma. It can read and create only its tenant's
 // jobs. The empty tenant covers only jobs scheduled without a tenant. A key for "*" sees all tenants' jobs and
-// schedules in the empty tenant; only such a key can pause channels and enable endpoints. Errors name the setting and
-// the key's position, never its contents.
+// schedules in the empty tenant; only such a key can pause channels and enable endpoints. Errors name the key's
+// position, never its contents.
 func ParseKeys(text string) ([]Key, error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, nil
@@ -68,10 +68,10 @@ func ParseKeys(text string) ([]Key, error) {
 		position := i + 1
 		key, err := parseKey(strings.TrimSpace(part))
 		if err != nil {
-			return nil, fmt.Errorf("API_KEYS: key %d %w", position, err)
+			return nil, fmt.Errorf("key %d %w", position, err)
 		}
 		if first, ok := positions[key.hash]; ok {
-			return nil, fmt.Errorf("API_KEYS: key %d is the same as key %d", position, first)
+			return nil, fmt.Errorf("key %d is the same as key %d", position, first)
 		}
 		positions[key.hash] = position
 		keys = append(keys, key)
