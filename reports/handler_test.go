@@ -85,7 +85,10 @@ func TestSignaturesExpireAfterTheRetryPeriod(t *testing.T) {
 		for age, status := range map[time.Duration]int{limit: 200, limit + time.Second: 401, -time.Minute: 200, -time.Hour: 401} {
 			f := newFixture(testSecret)
 			f.now = func() time.Time { return testNow.Add(age) }
-			f.expect(t, status, signed(provider, samples[provider]))
+			body := f.expect(t, status, signed(provider, samples[provider]))
+			if provider == "resend" && age > limit {
+				require.Contains(t, body+f.logged.String(), "the header svix-timestamp is too old")
+			}
 		}
 	}
 }

@@ -3,6 +3,7 @@ package reports
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/notifyq/notifyq"
@@ -28,7 +29,10 @@ func (v resend) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 	header := func(name string) string { return cmp.Or(r.header.Get("Svix-"+name), r.header.Get("Webhook-"+name)) }
 	m := signature.Message{ID: header("Id"), Timestamp: header("Timestamp"), Signatures: header("Signature"), Body: r.body}
 	if err := signature.Verify(v.keys, m, r.now, notifyq.DefaultWebhookTolerance); err != nil {
-		return nil, unauthorized(strings.Replace(err.Error(), "webhook-", "the header svix-", 1))
+		if broken, ok := errors.AsType[*signature.HeaderError](err); ok { // Resend has other names for the headers
+			return nil, unauthorized("the header svix-" + strings.TrimPrefix(broken.Header, "webhook-") + " " + broken.Rule)
+		}
+		return nil, unauthorized(err.Error())
 	}
 	if e, _ := decode[struct{ Type string }](r.body); e.Type != "" && (&resendEvent{Type: e.Type}).kind() == "" {
 		return skip(), nil // an unknown type may have data of any shape

@@ -40,23 +40,28 @@ type Message struct {
 	Body       []byte
 }
 
+// HeaderError is an error of [Verify] that concerns one header.
+type HeaderError struct{ Header, Rule string }
+
+func (e *HeaderError) Error() string { return e.Header + " " + e.Rule }
+
 // Verify checks that the message was signed with one of the keys, within tolerance of now. Its errors state the
 // violated rule and never contain received data.
 func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error {
 	switch {
 	case m.ID == "":
-		return errors.New(HeaderID + " is missing")
+		return &HeaderError{HeaderID, "is missing"}
 	case m.Timestamp == "":
-		return errors.New(HeaderTimestamp + " is missing")
+		return &HeaderError{HeaderTimestamp, "is missing"}
 	case m.Signatures == "":
-		return errors.New(HeaderSignature + " is missing")
+		return &HeaderError{HeaderSignature, "is missing"}
 	case strings.Contains(m.ID, "."):
 		// Otherwise ID "a.1" at time 2, and ID "a" at time 1 with a body that starts with "2.", would sign the same text.
-		return errors.New(HeaderID + " must not contain a dot")
+		return &HeaderError{HeaderID, "must not contain a dot"}
 	}
 	at, ok := parseTimestamp(m.Timestamp)
 	if !ok {
-		return errors.New(HeaderTimestamp + " must be a Unix timestamp in seconds")
+		return &HeaderError{HeaderTimestamp, "must be a Unix timestamp in seconds"}
 	}
 	// The signature is checked first, so that only a sender with a valid key learns about clock skew.
 	if !matches(keys, m) {
@@ -64,9 +69,9 @@ func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error
 	}
 	switch age := now.Sub(at); {
 	case age > tolerance:
-		return errors.New(HeaderTimestamp + " is too old")
+		return &HeaderError{HeaderTimestamp, "is too old"}
 	case age < -tolerance:
-		return errors.New(HeaderTimestamp + " is too far in the future")
+		return &HeaderError{HeaderTimestamp, "is too far in the future"}
 	}
 	return nil
 }
