@@ -361,7 +361,7 @@ func inWrongCase(name string, workers []store.KnownWorker) bool {
 const rescheduleAdvice = "Channel names are case-sensitive. Cancel the jobs by ID, in the console or in Go, and schedule them on the right channel with new keys."
 
 // misspelling matches only names that resemble a known one. Any other name could be personal data.
-var misspelling = regexp.MustCompile(`[\w.-]{1,64} \(did you mean [\w.-]{1,64}\?\)`)
+var misspelling = regexp.MustCompile(`[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHint) + `[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHintEnd))
 
 // warningProblems reports the recent jobs that were sent despite a probable mistake.
 func (s *snapshot) warningProblems() (all []Problem) {

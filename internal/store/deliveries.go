@@ -328,8 +328,8 @@ select case when isfinite(d.due) then greatest(extract(epoch from statement_time
                  where e.published_at is null and e.parked_at is null and e.next_attempt_at > '-infinity'
                  order by e.next_attempt_at, e.id limit 1) as due offset 0) d`)
 
-// SecretUnreadable is the last error of a delivery whose endpoint's secret a worker could not decrypt. It is part of the
-// predicate of webhook_deliveries_unreadable, so it must not change.
+// SecretUnreadable is the last error of a delivery whose endpoint's secret a worker could not decrypt. It is stored, and is
+// part of the predicate of webhook_deliveries_unreadable, so it must not change.
 const SecretUnreadable = "not_sent: no encryption key of the worker decrypts the signing secret"
 
 const unreadableSQL = `e.last_error = '` + SecretUnreadable + `' and num_nonnulls(e.published_at, e.parked_at) = 0`

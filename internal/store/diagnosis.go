@@ -272,17 +272,23 @@ func (s *Store) Stalled(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 	return all, err
 }
 
-// WarningNoLink is the warning of a job that was sent with its unsubscribe placeholder.
+// WarningNoLink is the warning of a job that was sent with its unsubscribe placeholder. It is stored and searched for,
+// so it must not change.
 const WarningNoLink = "the unsubscribe placeholder was sent as text, because no policy enables links for this job"
 
 // The fixed parts of the warnings about ignored payload members, and about a category that differs from a policy's only in case.
+// They are stored and searched for, so they must not change.
 const (
 	WarningIgnored  = "the provider ignored payload members: "
 	WarningCategory = "because category names are case-sensitive"
 )
 
-// WarningHint follows a misspelled name in those warnings.
-const WarningHint = " (did you mean "
+// WarningHint and WarningHintEnd surround the suggestion that follows a misspelled name in those warnings. They are also stored
+// and searched for.
+const (
+	WarningHint    = " (did you mean "
+	WarningHintEnd = "?)"
+)
 
 // Warned counts the sent jobs with one kind of warning that names a misspelling.
 type Warned struct {

@@ -151,7 +151,7 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
 	for _, row := range similar {
 		other := Key(k.Tenant, row.Category)
 		p := inEffect([]store.PolicyKey{other}, similar)[other]
-		reason := store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + "?)"
+		reason := store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + store.WarningHintEnd
 		if !p.Essential && (p.Unsubscribe || len(p.Limits)+len(p.QuietHours) > 0 || p.Err != nil) {
 			p.Rules = Rules{Unsubscribe: p.Unsubscribe, Limits: p.Limits, QuietHours: p.QuietHours, TimeZone: p.TimeZone}
 			return match{p, "only the policy's limits, quiet hours and unsubscribe links applied, " + reason}

@@ -141,7 +141,7 @@ func (found *ignored) add(path, name string, value []byte, meant string) {
 	case !identifier.MatchString(name):
 		found.unnamed++
 	case meant != "":
-		found.misspelled = append(found.misspelled, path+name+store.WarningHint+meant+"?)")
+		found.misspelled = append(found.misspelled, path+name+store.WarningHint+meant+store.WarningHintEnd)
 	default:
 		found.custom = append(found.custom, path+name)
 	}
