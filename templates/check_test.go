@@ -65,6 +65,11 @@ func TestCheckFindings(t *testing.T) {
 			`{}`,
 			[]string{`^ERROR a/email.tmpl:1:\d+: .Data.l is missing from sample.json$`, `ERROR .*Data.n is missing`, `ERROR .*Data.s is missing`, `^ERROR a/push.fil.tmpl:2:\d+: .Data.y is`},
 		},
+		"a missing variable that is also misused": {
+			directory{"a/push.tmpl": `{{.Data.x}}{{.Data.x "a"}}`},
+			`{}`,
+			[]string{`^ERROR .*x is missing from sample.json$`, `^ERROR .*gives arguments to one of the job's variables`},
+		},
 		"in the layout": {
 			directory{"a/email.tmpl": htmlMail("x"), "layout.tmpl": `{{define "html"}}{{.Data.x}}{{template "content" .}}{{end}}`},
 			`{}`,
