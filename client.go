@@ -17,7 +17,6 @@ import (
 	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
-	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/engine"
@@ -102,10 +101,8 @@ type ClientConfig struct {
 	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
 	TenantWebhooks *TenantWebhooks
 
-	clientAttachment //nolint:unused // package core calls its method
+	clientStages
 }
-
-type clientAttachment = core.Attachment[ClientConfig] //nolint:unused // see the field
 
 // Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It does not need to be
 // closed. It opens no connections outside its pools, except as [Client.Wake] describes.
@@ -136,10 +133,9 @@ type Client struct {
 	packer *content.Packer
 	keys   *keyring.Ring // nil without TenantWebhooks
 
-	registrations *atomic.Int32                                                        // running calls of Register
-	missingFiles  *atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)] // set by package users
-	templates     *atomic.Pointer[sample.Source]                                       // for Reveal
-	directory     *atomic.Value                                                        // see core.Parts
+	registrations *atomic.Int32 // running calls of Register
+	// providerChecks is true for the entries of cfg.Payloads that only call the checks of providers.
+	providerChecks map[Channel]bool
 
 	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
 	warnedOfList      *atomic.Bool // see RecordReports
@@ -147,6 +143,8 @@ type Client struct {
 	lastLogged        *lastLogged
 
 	notice *noticeChecks // see withNotice
+
+	clientInternals
 }
 
 // TendPool configures a connection pool for fast failover. Call it before creating the pool for a [Client]. The client
@@ -175,7 +173,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
 	}
-	core.Reattach(&cfg)
+	cfg.removeStandIns()
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts)
 	cfg.OnAmbiguous = cmp.Or(cfg.OnAmbiguous, AmbiguousRetry)
@@ -213,10 +211,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
-	c.templates = new(atomic.Pointer[sample.Source])
-	c.templates.Store(core.RecordOf(&cfg).Templates)
-	c.directory = new(atomic.Value)
-	c.missingFiles = new(atomic.Pointer[func(context.Context) ([]sample.MissingFile, error)])
+	c.providerChecks = cfg.findProviderChecks()
 	c.unusedConversions = new(sync.Map)
 	c.warnedOfList = new(atomic.Bool)
 	c.itemChecks = new(itemChecks)
@@ -232,6 +227,10 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.reads, c.reports = newReads(c), newReportCommits(c)
 	c.channels = &diagnose.ChannelCache{}
 	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)
+	*core.Of(c) = core.Client[Policy]{
+		Store: c.store, Pool: pool, Log: c.log, ReportEvents: cfg.ReportEvents, Hooked: c.hooked,
+		Users: new(atomic.Pointer[core.Users]), Methods: coreMethods{c},
+	}
 	return c, nil
 }
 
@@ -256,6 +255,9 @@ func newStore(name string) *store.Store {
 func (c *Client) ForTenant(tenant string) *Client {
 	limited := *c
 	limited.tenant = &tenant
+	internals := core.Of(&limited)
+	internals.Tenant = &tenant
+	internals.Methods = coreMethods{&limited}
 	switch {
 	case c.broken != nil: // keep the earlier error
 	case c.tenant != nil && *c.tenant != tenant:

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/fingerprint"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
@@ -534,4 +535,29 @@ func FuzzReplaceLink(f *testing.F) {
 			require.Equal(t, strings.ReplaceAll(payload, link, shownLink), string(replaceLink([]byte(payload), []byte(link))))
 		}
 	})
+}
+
+func TestOnlyTheApplicationsPrepareHookSeesEveryJob(t *testing.T) {
+	t.Parallel()
+	// attach does what users.Client.Attach does.
+	attach := func(cfg *WorkerConfig) {
+		stages := core.Of(cfg)
+		stages.Users = &core.UserStages[Client, Target, Delivery]{NeedsPrepare: func(*store.Claimed) bool { return false }}
+		own := cfg.Prepare
+		cfg.Prepare = core.Replace(&stages.StandIns, own, func(ctx context.Context, d *Delivery) error { return own(ctx, d) })
+	}
+	setHook := func(cfg *WorkerConfig) { cfg.Prepare = func(context.Context, *Delivery) error { return nil } }
+	seesEveryJob := func(steps ...func(*WorkerConfig)) bool {
+		var cfg WorkerConfig
+		for _, step := range steps {
+			step(&cfg)
+		}
+		cfg, err := cfg.withDefaults()
+		require.NoError(t, err)
+		require.True(t, cfg.prepares())
+		return cfg.needsPrepare() == nil
+	}
+	require.False(t, seesEveryJob(attach))
+	require.True(t, seesEveryJob(setHook, attach))
+	require.True(t, seesEveryJob(attach, setHook))
 }

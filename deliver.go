@@ -45,7 +45,7 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	items, err := digestItems(j.Claimed)
 	if err == nil {
 		d.DigestKey, d.Items = j.DigestKey, slices.Clone(items)
-		err = w.cfg.Prepare(warnings.In(ctx), &d)
+		err = w.cfg.prepareDelivery(warnings.In(ctx), &d)
 	}
 	var snooze *snoozeError
 	var skip *skipError
@@ -90,7 +90,7 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 			Essential: jobs[i].Essential, Recipient: j.Recipient, TimeZone: j.TimeZone,
 		}, &targets[i]
 	}
-	if err := w.cfg.Resolve(ctx, given); err != nil {
+	if err := w.cfg.resolveTargets(ctx, given); err != nil {
 		return err
 	}
 	for i := range jobs {

@@ -151,7 +151,7 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 	}
 	text := strings.Join(sentences, " ")
 	if len(jobs) > 0 {
-		c.reportWarnings(ctx, "erase", text)
+		core.Warn(ctx, c.log, "erase", text)
 	} else if !complete { // as with every erasure in a large queue
 		c.warnSparingly(ctx, "erase", &c.lastLogged.unsearched, text)
 	}
@@ -162,7 +162,7 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 func (c *Client) warnIfUserStored(ctx context.Context, tenant, user string) error {
 	stored, err := c.store.UserStored(ctx, c.pool, tenant, user)
 	if stored {
-		c.reportWarnings(ctx, "erase", "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "+howToEraseUsers)
+		core.Warn(ctx, c.log, "erase", "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "+howToEraseUsers)
 	}
 	return err
 }
@@ -196,10 +196,10 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 		names = append(names, name)
 	}
 	text := "This erases only the address. Its users keep their names, other contacts, preferences and inboxes"
-	if names != nil && ctx.Value(warningsKey{}) != nil { // the log gets no IDs
+	if names != nil && core.WarningsOf(ctx) != nil { // the log gets no IDs
 		text += ": " + strings.Join(names, ", ")
 	}
-	c.reportWarnings(ctx, "erase", text+"."+hidden+" "+howToEraseUsers)
+	core.Warn(ctx, c.log, "erase", text+"."+hidden+" "+howToEraseUsers)
 	return nil
 }
 

@@ -1,17 +1,13 @@
 package notifyq
 
 import (
-	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/intake/core"
-	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/intake/references"
-	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
@@ -100,35 +96,6 @@ func (e *dbError) Error() string {
 }
 
 func (e *dbError) Unwrap() error { return e.err }
-
-func init() {
-	core.Of = func(client core.Client) core.Parts {
-		c := client.(*Client)
-		return core.Parts{
-			Store: c.store, Log: c.log, Scoped: c.tenant != nil, DatabaseError: databaseError, CheckText: checkText, CheckName: checkName,
-			CheckChannel: func(field, name string) error { return checkChannel(field, Channel(name)) },
-			Rules:        func(p any) (category.Rules, error) { return p.(*Policy).rules() }, ServedChannels: c.servedChannels,
-			Collect: func(ctx context.Context, warning string) {
-				if ctx.Value(warningsKey{}) != nil {
-					c.reportWarnings(ctx, "", warning)
-				}
-			},
-			ReportEvents: c.cfg.ReportEvents, Canonicals: c.suppressionAddresses, Hooked: c.hooked, MissingFiles: c.missingFiles,
-			Directory: c.directory, Templates: c.templates, KnownChannels: c.channelsInUse, WarnOfCopies: c.warnOfCopies, Warn: c.reportWarnings,
-			Wake:      func(ctx context.Context) { c.wakers.wake(ctx); c.relays.wake(ctx) },
-			Canonical: func(channel, recipient string) string { return c.suppressionAddress(Channel(channel), recipient) },
-
-			Waits: c.waits, RecentReports: c.recentReports, Cancellations: c.cancellations, GroupCancellations: c.groupCancellations,
-		}
-	}
-	probe.Database = func(ctx context.Context, client probe.Client) error {
-		c := client.(*Client)
-		if c.broken != nil {
-			return c.broken
-		}
-		return c.store.Probe(ctx, c.pool)
-	}
-}
 
 // databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
 func databaseError(what string, err error) error {

@@ -3,9 +3,6 @@ package notifyq
 import (
 	"cmp"
 	"context"
-	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -153,11 +150,6 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	return Explanation{Job: c.job(row), Causes: causes}, nil
 }
 
-func (c *Client) waits(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]core.Wait, error) {
-	waits, err := c.diagnose().Waits(ctx, jobs)
-	return waits, databaseError("waits", err)
-}
-
 func (c *Client) diagnose() diagnose.Reader {
 	return diagnose.Reader{Store: c.store, Pool: c.pool, Tenant: c.tenant, Logger: c.log}
 }
@@ -251,27 +243,15 @@ func (c *Client) checkWhole(why string) error {
 //
 // Dry runs of redrives, erasures and imports get these warnings too.
 func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings func() string) {
-	list := &warningList{tenant: c.tenant}
-	return context.WithValue(ctx, warningsKey{}, list), func() string {
-		list.mu.Lock()
-		defer list.mu.Unlock()
-		return strings.Join(list.texts, " ")
-	}
-}
-
-type warningsKey struct{}
-
-type warningList struct {
-	tenant *string // of the reader
-	mu     sync.Mutex
-	texts  []string
+	list := &core.Warnings{Tenant: c.tenant}
+	return core.WithWarnings(ctx, list), list.String
 }
 
 // warn reports the probable mistakes in an action's target.
 func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 	reader := diagnose.Reader{Store: c.store, Pool: c.pool}
-	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {
-		reader.Tenant = list.tenant
+	if list := core.WarningsOf(ctx); list != nil {
+		reader.Tenant = list.Tenant
 	}
 	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 	defer cancel()
@@ -279,25 +259,7 @@ func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 	if err != nil {
 		c.log.Debug("operation.check_failed", "action", action, "error", store.Describe(err))
 	}
-	c.reportWarnings(ctx, action, found...)
-}
-
-func (c *Client) servedChannels(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
-	defer cancel()
-	return c.channels.Served(ctx, c.store, c.pool)
-}
-
-// reportWarnings passes warnings to the context's collector, or else logs them.
-func (c *Client) reportWarnings(ctx context.Context, action string, found ...string) {
-	found = slices.DeleteFunc(found, func(w string) bool { return w == "" })
-	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected {
-		list.mu.Lock()
-		defer list.mu.Unlock()
-		list.texts = append(list.texts, slices.DeleteFunc(found, func(w string) bool { return slices.Contains(list.texts, w) })...)
-	} else if len(found) > 0 {
-		c.log.Warn("operation.warning", "action", action, "warning", strings.Join(found, " "))
-	}
+	core.Warn(ctx, c.log, action, found...)
 }
 
 // lastLogged has the time at which each frequent warning was last logged.
@@ -306,8 +268,8 @@ type lastLogged struct{ withdrawn, refused, future, unsearched atomic.Pointer[ti
 // warnSparingly always passes text to a collector, but logs it at most once a minute.
 func (c *Client) warnSparingly(ctx context.Context, action string, loggedAt *atomic.Pointer[time.Time], text string) {
 	last := loggedAt.Load()
-	if ctx.Value(warningsKey{}) != nil || (last == nil || time.Since(*last) > time.Minute) && loggedAt.CompareAndSwap(last, new(time.Now())) {
-		c.reportWarnings(ctx, action, text)
+	if core.WarningsOf(ctx) != nil || (last == nil || time.Since(*last) > time.Minute) && loggedAt.CompareAndSwap(last, new(time.Now())) {
+		core.Warn(ctx, c.log, action, text)
 	}
 }
 

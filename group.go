@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/group"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -155,7 +156,7 @@ func (g Group) check() error {
 
 // find looks up the group. It names other tenants only if both the client and the collector of warnings may see them.
 func (g Group) find(ctx context.Context, q store.Querier) (group.Match, error) {
-	if list, collected := ctx.Value(warningsKey{}).(*warningList); collected && list.tenant != nil {
+	if list := core.WarningsOf(ctx); list != nil && list.Tenant != nil {
 		g.target.SeesAll = false
 	}
 	return group.Find(ctx, g.c.store, q, g.target)
@@ -216,9 +217,9 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 		}
 	}
 	// Programs routinely cancel groups that may be gone. The result has that warning, so the log needs only probable mistakes.
-	routine := change == store.CancelGroup && !result.suspect && ctx.Value(warningsKey{}) == nil
+	routine := change == store.CancelGroup && !result.suspect && core.WarningsOf(ctx) == nil
 	if result.Warning != "" && !routine {
-		c.reportWarnings(ctx, "change group", result.Warning)
+		core.Warn(ctx, c.log, "change group", result.Warning)
 	}
 	return result, err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/registration"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/maintenance/heartbeat"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -221,9 +222,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	p.LagCritical = cmp.Or(p.LagCritical, 10*time.Minute)
 	p.LagWarning = min(cmp.Or(p.LagWarning, time.Minute), p.LagCritical)
 	params := diagnose.HealthParams{LagWarning: p.LagWarning, LagCritical: p.LagCritical}
-	if find := c.missingFiles.Load(); find != nil {
-		params.MissingFiles = *find
-	}
+	params.MissingFiles = core.Of(c).StoredUsers().MissingFiles
 	if c.keys != nil && c.registrations.Load() == 0 {
 		params.Own = []registration.Setting{c.keys.Setting()}
 	}

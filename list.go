@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/unicode15"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	tenantpolicy "github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -117,7 +118,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	if rows.More {
 		page.Next, page.ScannedTo = p.listCursor(filter).encode(rows.Last), store.TimeOf(rows.Last)
 	}
-	if p.Group+p.User != "" && len(page.Jobs) == 0 && p.Cursor+page.Next == "" && ctx.Value(warningsKey{}) != nil { // a read logs no warning
+	if p.Group+p.User != "" && len(page.Jobs) == 0 && p.Cursor+page.Next == "" && core.WarningsOf(ctx) != nil { // a read logs no warning
 		c.warn(ctx, "list", c.filterTarget(&p, 0))
 	}
 	return page, nil

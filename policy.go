@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/sender"
@@ -257,7 +258,7 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 			ps.warn(ctx, row.PolicyKey, p)
 		},
 	})
-	ps.c.reportWarnings(ctx, "change policy", warning)
+	core.Warn(ctx, ps.c.log, "change policy", warning)
 	return err
 }
 
@@ -298,7 +299,7 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 		done: func(none) {
 			ps.changed(ctx, name, op)
 			ps.warn(ctx, key, &p)
-			ps.c.reportWarnings(ctx, "change policy", warning)
+			core.Warn(ctx, ps.c.log, "change policy", warning)
 		},
 	})
 	return err
@@ -395,9 +396,9 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 			continue
 		}
 		j.Warning = text
-		if ctx.Value(warningsKey{}) != nil || !recent(c.itemChecks.loggedAt.Load()) {
+		if core.WarningsOf(ctx) != nil || !recent(c.itemChecks.loggedAt.Load()) {
 			c.itemChecks.loggedAt.Store(new(time.Now()))
-			c.reportWarnings(ctx, "schedule", text)
+			core.Warn(ctx, c.log, "schedule", text)
 		}
 	}
 	return err
@@ -566,10 +567,10 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 		done: func([]string) {
 			c.sendersChanged(tenant, op)
 			c.warn(ctx, "set senders", c.target(tenant, ""))
-			if len(removed) > 0 && ctx.Value(warningsKey{}) == nil { // the log must have no address
+			if len(removed) > 0 && core.WarningsOf(ctx) == nil { // the log must have no address
 				removed = []string{fmt.Sprintf("%d of its entries", len(removed))}
 			}
-			c.reportWarnings(ctx, "set senders", loss.Warning("the whole list of senders", removed))
+			core.Warn(ctx, c.log, "set senders", loss.Warning("the whole list of senders", removed))
 		},
 	})
 }

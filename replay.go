@@ -130,7 +130,7 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		return Replayed{}, err
 	}
 	r := &replay{Replayed: Replayed{Ignored: h.Ignored}, c: c, op: p.Operation, events: h.Events, warnings: map[string]bool{}}
-	r.users, _ = c.directory.Load().(core.Restorer)
+	r.users = core.Of(c).StoredUsers().Directory
 	unclear, warning := h.ListUnclear()
 	for _, id := range unclear {
 		_ = r.note(&r.Sent, id, false, replayFailure(warning)) // does not stop the replay
@@ -150,7 +150,7 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		}
 	}
 	for _, warning := range slices.Sorted(maps.Keys(r.warnings)) {
-		c.reportWarnings(ctx, "replay", warning)
+		core.Warn(ctx, c.log, "replay", warning)
 	}
 	if err == nil {
 		c.log.Info("history.replayed", "actor", r.op.Actor)

@@ -225,20 +225,6 @@ func (c *Client) knownChannel(name Channel) Channel {
 	return c.cfg.Channels[i]
 }
 
-func (c *Client) channelsInUse(ctx context.Context) ([]string, error) {
-	if c.broken != nil {
-		return nil, c.broken
-	}
-	names, err := c.store.ServedChannels(ctx, c.pool)
-	for _, channel := range slices.AppendSeq(slices.Clone(c.cfg.Channels), maps.Keys(c.cfg.Recipients)) {
-		names = append(names, string(channel))
-	}
-	if err != nil {
-		return names, databaseError("read channels", err)
-	}
-	return names, nil
-}
-
 func countRecorded(batch []delivery.Report) (total RecordedReports) {
 	for i := range batch {
 		switch batch[i].Result {

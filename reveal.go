@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/optout"
@@ -96,7 +97,7 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 
 func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.RenderState) {
 	j := &r.Job
-	set := c.templates.Load()
+	set := cmp.Or(core.Of(c).StoredUsers().Templates, core.Of(&c.cfg).Templates)
 	sent := r.Job.Status == StatusSent
 	if !sent && j.AttemptCount+j.RedriveCount == 0 && j.LastError == "" {
 		r.note("This message has not been sent.")

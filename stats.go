@@ -71,27 +71,6 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	return stats, nil
 }
 
-func (c *Client) cancellations(ctx context.Context) (counts store.Cancellations, err error) {
-	err = c.read(ctx, statsLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		counts, err = c.store.Cancellations(ctx, from.Pool, c.tenant)
-		return true, err
-	})
-	return counts, databaseError("cancellations", err)
-}
-
-func (c *Client) groupCancellations(ctx context.Context, g store.GroupKey) (store.Cancellations, error) {
-	counts, err := c.store.GroupCancellations(ctx, c.pool, g)
-	return counts, databaseError("group cancellations", err)
-}
-
-func (c *Client) recentReports(ctx context.Context) (reports store.RecentReports, err error) {
-	err = c.read(ctx, statsLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		reports, err = c.store.RecentReports(ctx, from.Pool, c.tenant)
-		return true, err
-	})
-	return reports, databaseError("recent reports", err)
-}
-
 // deadRows reads DeadRows and SnapshotAge from the primary. The timeout is short because Stats is useful without them.
 func (c *Client) deadRows(ctx context.Context) (rows, age int64) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

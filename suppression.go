@@ -16,6 +16,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
@@ -213,7 +214,7 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 		c.warn(ctx, "add suppressions", target)
 	}
 	if yielded != nil && refused > 0 {
-		c.reportWarnings(ctx, "add suppressions", fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries.", refused))
+		core.Warn(ctx, c.log, "add suppressions", fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries.", refused))
 	}
 	switch {
 	case err != nil:
@@ -467,7 +468,7 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 		},
 	})
 	if err == nil && optOuts > 0 && f.ID == uuid.Nil && f.Reason == "" && f.Category == "" {
-		ss.c.reportWarnings(ctx, "remove suppressions", fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
+		core.Warn(ctx, ss.c.log, "remove suppressions", fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
 			"If that was a mistake, add them again. To remove only a bounce, give the type bounce.", optOuts))
 	}
 	return removed, err

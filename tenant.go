@@ -12,6 +12,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/diagnose"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -249,7 +250,7 @@ func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op
 	var warning string
 	_, err := ls.Update(ctx, tenant, func(l *TenantLimits) { warning = loss.Replace("all limits", l, limits) }, op)
 	if err == nil {
-		ls.c.reportWarnings(ctx, "change limits", warning)
+		core.Warn(ctx, ls.c.log, "change limits", warning)
 	}
 	return err
 }
@@ -469,7 +470,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			c.log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
 			if b.Daily > 0 {
 				c.warn(ctx, "set budget", target)
-				c.reportWarnings(ctx, "set budget", loss.Warning("the whole budget", removed))
+				core.Warn(ctx, c.log, "set budget", loss.Warning("the whole budget", removed))
 			}
 		},
 	})

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
+	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/intake/core"
@@ -287,7 +289,7 @@ type similarKey struct {
 	digest  bool
 }
 
-// similarJobs are the jobs of a notice that differ only in their user. Built-in validators see one of them.
+// similarJobs are the jobs of a notice that differ only in their user. The checks of providers see one of them.
 type similarJobs struct {
 	left int   // to be validated; negative for all
 	err  error // refuses them all
@@ -319,12 +321,16 @@ func (c *Client) withNotice(ctx context.Context, ns []Notification) *Client {
 
 // similarTo returns nil if the validators must see n itself.
 func (c *Client) similarTo(n *Notification, templated bool) *similarJobs {
-	if c.notice == nil || n.Sensitive || templated && !content.IsLenient(n.Payload) || !c.hasOnlyBuiltInChecks(n) {
+	if c.notice == nil || n.Sensitive || !c.hasOnlyProviderChecks(n) {
 		return nil
 	}
 	common := []byte(n.Payload)
 	if templated {
-		common, _ = content.CutUser(common)
+		var user []byte
+		common, user = content.CutUser(common)
+		if !content.IsLenient(user) {
+			return nil
+		}
 	}
 	key := similarKey{n.Channel, string(common), n.Digest != nil}
 	if c.notice.similar[key] == nil {
@@ -333,12 +339,30 @@ func (c *Client) similarTo(n *Notification, templated bool) *similarJobs {
 	return c.notice.similar[key]
 }
 
-// hasOnlyBuiltInChecks reports whether only a provider's check of the payload could still refuse n.
-func (c *Client) hasOnlyBuiltInChecks(n *Notification) bool {
-	if accepts := core.RecordOf(&c.cfg).AcceptsRecipient; accepts != nil {
+// hasOnlyProviderChecks reports whether only a provider's check of the payload could still refuse n.
+func (c *Client) hasOnlyProviderChecks(n *Notification) bool {
+	if accepts := core.Of(&c.cfg).AcceptsRecipient; accepts != nil {
 		return accepts(n.Tenant, string(n.Channel), n.Recipient)
 	}
-	return c.cfg.ValidateSender == nil && core.IsBuiltIn(c.cfg.Validate) && core.IsBuiltIn(store.EntryFor(c.cfg.Payloads, n.Channel, n.User))
+	if c.cfg.Validate != nil || c.cfg.ValidateSender != nil {
+		return false
+	}
+	return store.EntryFor(c.cfg.Payloads, n.Channel, n.User) == nil || store.EntryFor(c.providerChecks, n.Channel, n.User)
+}
+
+// findProviderChecks computes Client.providerChecks. Programs pass a function such as smtp.Check, which the root package cannot
+// import. Only its name identifies it.
+func (cfg *ClientConfig) findProviderChecks() map[Channel]bool {
+	const providers = "github.com/notifyq/notifyq/providers/"
+	found := make(map[Channel]bool, len(cfg.Payloads))
+	for channel, check := range cfg.Payloads {
+		name := runtime.FuncForPC(reflect.ValueOf(check).Pointer()).Name()
+		found[channel] = strings.HasPrefix(name, providers) && strings.HasSuffix(name, ".Check")
+	}
+	for _, channel := range core.Of(cfg).ProviderChecks {
+		found[Channel(channel)] = true
+	}
+	return found
 }
 
 // validateOnce validates n, unless a similar job has decided. similar may be nil.
@@ -420,38 +444,14 @@ func checkRecipient(field string, channel Channel, recipient string) error {
 	return checkName(field, recipient, address.MaxBytes(string(channel), recipient))
 }
 
-// validate runs the configured validators.
-func (c *Client) validate(n Notification) error {
-	if check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User); check != nil {
-		if err := check(n.Payload); err != nil {
-			// A validator that does not know templates would blame a member that rendering adds.
-			if content.IsTemplate(n.Payload) && !strings.Contains(err.Error(), "template") {
-				return invalid("Payload", "names a template, but the client has none; call templates.Set.Attach before NewClient")
-			}
-			return asInvalid("Payload", err)
-		}
-	}
-	if c.cfg.Validate != nil {
-		if err := c.cfg.Validate(n); err != nil {
-			return asInvalid("Notification", err)
-		}
-	}
-	if c.cfg.ValidateSender != nil {
-		if err := c.cfg.ValidateSender(n, c.senders[n.Tenant]); err != nil {
-			return asInvalid("Notification", err)
-		}
-	}
-	return nil
-}
-
 // asInvalid converts a validator's error to an InvalidError for field, unless it already names a field.
-func asInvalid(field string, err error) error {
+func asInvalid(field string, err error) *InvalidError {
 	known, ok := errors.AsType[*InvalidError](err)
 	switch {
 	case !ok:
-		return invalid(field, err.Error())
+		return &InvalidError{Field: field, Rule: err.Error()}
 	case known.Field == "":
-		return invalid(field, known.Rule)
+		return &InvalidError{Field: field, Rule: known.Rule}
 	}
 	return known
 }
@@ -471,61 +471,25 @@ func checkOptionalName(field, name string) error {
 	return checkChannel(field, Channel(name))
 }
 
-// checkText validates text used in keys, headers and logs. It must be valid UTF-8 without control characters, line
-// separators or bidirectional controls.
 func checkText(field, value string, maxBytes int) error {
-	switch {
-	case len(value) > maxBytes:
-		return invalid(field, fmt.Sprintf("must be at most %d bytes", maxBytes))
-	case isPlain(value):
-		return nil
-	case !utf8.ValidString(value):
-		return invalid(field, "must be valid UTF-8")
-	}
-	for _, r := range value {
-		if unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || unicode.Is(unicode.Bidi_Control, r) {
-			return invalid(field, "must not contain control characters")
-		}
-	}
-	return nil
-}
-
-// isPlain reports whether text is printable ASCII, which is the common case.
-func isPlain(text string) bool {
-	for i := range len(text) {
-		if text[i] < ' ' || text[i] > '~' {
-			return false
-		}
-	}
-	return true
+	return invalidIf(field, textrule.Text(value, maxBytes))
 }
 
 // checkName is like checkText but also rejects blank values.
 func checkName(field, value string, maxBytes int) error {
-	if err := checkText(field, value, maxBytes); err != nil {
-		return err
-	}
-	blank := strings.IndexFunc(value, func(r rune) bool {
-		return !unicode.IsSpace(r) && !unicode.Is(unicode.Cf, r)
-	}) < 0
-	if blank {
-		return invalid(field, "must not be empty or blank")
-	}
-	return nil
+	return invalidIf(field, textrule.Name(value, maxBytes))
 }
 
 func checkChannel(field string, c Channel) error {
-	letter := func(b byte) bool { return b|0x20 >= 'a' && b|0x20 <= 'z' }
-	if len(c) == 0 || len(c) > MaxChannelBytes || !letter(c[0]) {
-		return invalid(field, "must be 1 to 64 letters, digits, '_', '.' and '-', and start with a letter")
+	return invalidIf(field, textrule.Channel(string(c)))
+}
+
+// invalidIf returns nil if no rule is broken.
+func invalidIf(field, brokenRule string) error {
+	if brokenRule == "" {
+		return nil
 	}
-	for i := range len(c) {
-		b := c[i]
-		if !letter(b) && (b < '0' || b > '9') && b != '_' && b != '.' && b != '-' {
-			return invalid(field, "must be 1 to 64 letters, digits, '_', '.' and '-', and start with a letter")
-		}
-	}
-	return nil
+	return invalid(field, brokenRule)
 }
 
 func checkPayload(payload []byte, maxBytes int) error {

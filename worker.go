@@ -109,7 +109,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 
 // warnOfListMistakes logs the allowed recipients that probably match nobody, by their positions.
 func (w *Worker) warnOfListMistakes() {
-	if len(w.allowed.Lists) == 0 || core.RecordOf(&w.cfg).ListsReviewed {
+	if len(w.allowed.Lists) == 0 || core.Of(&w.cfg).ListsReviewed {
 		return
 	}
 	channels := make(map[string]allowlist.Kinds, len(w.cfg.Providers))
@@ -426,14 +426,15 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 		cfg.Archive = w.cfg.Archive.take
 	}
 	cfg.Tenants = &tenant.Limits{Store: w.store, Pool: own}
-	if w.cfg.Prepare != nil {
-		cfg.Prepare, cfg.NeedsPrepare = w.prepare, core.RecordOf(&w.cfg).NeedsPrepare
+	if w.cfg.prepares() {
+		cfg.Prepare = w.prepare
+		cfg.NeedsPrepare = w.cfg.needsPrepare()
 	}
 	w.hooks = &resolve.Check{
 		Store: w.store, Pool: own, Logger: w.log, Hook: w.resolve, StartedAt: time.Now(),
 		Timeout: min(resolve.MaxTimeout, w.cfg.Lease/2), // leases are not renewed meanwhile
 	}
-	if w.cfg.Resolve != nil {
+	if w.cfg.resolves() {
 		cfg.Resolve = w.hooks.Resolve
 	}
 	w.hooks.Hooks = cfg.Hooks()

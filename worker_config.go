@@ -210,13 +210,10 @@ type WorkerConfig struct {
 	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
 	clock     *timing.Clock // nil except in tests
 	testOptions
-	workerAttachment //nolint:unused // package core calls its method
+	workerStages
 }
 
-type (
-	testOptions      = testmode.Slot
-	workerAttachment = core.Attachment[WorkerConfig] //nolint:unused // see the field
-)
+type testOptions = testmode.Slot
 
 // DatabaseHints controls the ctid fast path, in which a worker finds its claimed rows by their physical location. It
 // affects only speed, and requires PostgreSQL's own heap storage.
@@ -272,7 +269,7 @@ const maxBatch = 10_000
 func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
-	core.Reattach(&cfg)
+	cfg.removeStandIns()
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = 10
 		if cfg.BatchSize > 0 {
@@ -350,7 +347,7 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("Schema", schemaRule)
 	}
 	switch {
-	case core.RecordOf(cfg).Calls > 1:
+	case core.Of(cfg).AttachCalls > 1:
 		return invalid("Resolve", "must be set by only one call of users.Client.Attach, which covers all tenants")
 	case cfg.Concurrency > 10_000:
 		return invalid("Concurrency", "must be between 1 and 10,000")
@@ -376,7 +373,7 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("ParkedRetention", "must be 0 or at least 1m")
 	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:
 		return invalid("Client", "must use the same schema as the worker")
-	case cfg.Resolve != nil && cfg.Client == nil:
+	case cfg.resolves() && cfg.Client == nil:
 		return invalid("Resolve", "must not be set without a Client, which normalizes new addresses")
 	case cfg.DatabaseHints != HintsAuto && cfg.DatabaseHints != HintsOn && cfg.DatabaseHints != HintsOff:
 		return invalid("DatabaseHints", `must be "auto", "on" or "off"`)
@@ -477,8 +474,8 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 		registration.New(key("GIVE_UP_AFTER_HOURS", "Retry.GiveUpAfter"), cfg.Retry.GiveUpAfter),
 		registration.New(key("MAX_UNANSWERED_CALLS", "MaxUnansweredCalls"), cfg.MaxUnansweredCalls),
 		registration.New(key("AUTO_SUPPRESS", "AutoSuppress"), cfg.AutoSuppress),
-		registration.New(key("WorkerConfig.Prepare", ""), cfg.Prepare != nil),
-		registration.New(key("WorkerConfig.Resolve", ""), cfg.Resolve != nil),
+		registration.New(key("WorkerConfig.Prepare", ""), cfg.prepares()),
+		registration.New(key("WorkerConfig.Resolve", ""), cfg.resolves()),
 	}
 	if p.Route != nil { // a single provider has no name
 		all = append(all, registration.New(key(variable, "Route.Failover"), failover...))

@@ -12,7 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/diagnose"
 )
 
 // perPage is how many jobs a page lists.
@@ -21,7 +21,7 @@ const perPage = 25
 // jobRow is a job in a list.
 type jobRow struct {
 	notifyq.Job
-	Wait core.Wait // set only for an unfinished job
+	Wait diagnose.Wait // set only for an unfinished job
 }
 
 // Note returns the masked reason of a cancelled job, or "".

@@ -100,7 +100,9 @@ func (req *request) groupCancellations(page *groupPage) part[store.Cancellations
 		key.Tenant = store.AllTenants
 	}
 	return loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (store.Cancellations, error) {
-		return core.Of(req.client).GroupCancellations(ctx, key)
+		c := core.Of(req.client)
+		counts, err := c.Store.GroupCancellations(ctx, c.Pool, key)
+		return counts, c.DatabaseError("group cancellations", err)
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -48,10 +47,10 @@ func (s *site) home(req *request) error {
 	case page.down:
 		status = http.StatusServiceUnavailable
 	case req.viewer.Tenant != nil:
-		g, parts := newLoader(s.options.Logger), core.Of(req.client)
+		g := newLoader(s.options.Logger)
 		load(req.ctx(), g, &page.Stats, req.client.Stats)
-		load(req.ctx(), g, &page.Reports, parts.RecentReports)
-		load(req.ctx(), g, &page.Cancellations, parts.Cancellations)
+		load(req.ctx(), g, &page.Reports, recentReports(req.client))
+		load(req.ctx(), g, &page.Cancellations, cancellations(req.client))
 		g.wait()
 	default:
 		page.addShared(req.ctx(), req.cache())

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/intake/core"
@@ -63,6 +65,30 @@ func (req *request) cache() *shared {
 	return req.shared
 }
 
+// recentReports returns the query for the delivery reports of the client's tenant.
+func recentReports(client *notifyq.Client) func(context.Context) (store.RecentReports, error) {
+	c := core.Of(client)
+	return func(ctx context.Context) (reports store.RecentReports, err error) {
+		err = c.ReadStats(ctx, "recent reports", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
+			reports, err = c.Store.RecentReports(ctx, pool, c.Tenant)
+			return err
+		})
+		return reports, err
+	}
+}
+
+// cancellations returns the query for the cancelled jobs of the client's tenant.
+func cancellations(client *notifyq.Client) func(context.Context) (store.Cancellations, error) {
+	c := core.Of(client)
+	return func(ctx context.Context) (counts store.Cancellations, err error) {
+		err = c.ReadStats(ctx, "cancellations", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
+			counts, err = c.Store.Cancellations(ctx, pool, c.Tenant)
+			return err
+		})
+		return counts, err
+	}
+}
+
 // shared caches the data that is the same for all operators, because many of them reload it during an incident.
 type shared struct {
 	overview      cached[*overview]
@@ -78,10 +104,10 @@ func newShared(client *notifyq.Client, log *slog.Logger) *shared {
 	s.overview.load = func(ctx context.Context) *overview { return loadOverview(ctx, client, log) }
 	s.failures.load = func(ctx context.Context) part[notifyq.Failures] { return loadFailures(ctx, client, log) }
 	s.reports.load = func(ctx context.Context) part[store.RecentReports] {
-		return loadOne(ctx, log, core.Of(client).RecentReports)
+		return loadOne(ctx, log, recentReports(client))
 	}
 	s.cancellations.load = func(ctx context.Context) part[store.Cancellations] {
-		return loadOne(ctx, log, core.Of(client).Cancellations)
+		return loadOne(ctx, log, cancellations(client))
 	}
 	for _, period := range timeRanges {
 		query := func(ctx context.Context) ([]notifyq.Outcomes, error) {

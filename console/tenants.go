@@ -162,7 +162,7 @@ func (s *site) saveLimits(req *request) error {
 		return req.showTenant(name, form)
 	}
 	if warning != "" { // another operator may have added a limit since the form was loaded
-		core.Of(req.client).Collect(req.ctx(), warning)
+		core.WarningsOf(req.ctx()).Add(warning)
 	}
 	return req.done("tenants"+tenantQuery(name), "limits-saved")
 }

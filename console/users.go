@@ -31,7 +31,7 @@ var (
 // directory returns nil unless this process has users and the viewer may see them.
 func (req *request) directory() (d person.Directory) {
 	if req.viewer.MayViewUsers {
-		d, _ = core.Of(req.client).Directory.Load().(person.Directory)
+		d, _ = core.Of(req.client).StoredUsers().Directory.(person.Directory)
 	}
 	return d
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
@@ -49,10 +50,12 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 			unfinished = append(unfinished, jobs[i].ID)
 		}
 	}
-	var waits part[map[uuid.UUID]core.Wait]
+	var waits part[map[uuid.UUID]diagnose.Wait]
 	if len(unfinished) > 0 {
-		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]core.Wait, error) {
-			return core.Of(req.client).Waits(ctx, unfinished)
+		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
+			c := core.Of(req.client)
+			waits, err := diagnose.Reader{Store: c.Store, Pool: c.Pool, Tenant: c.Tenant, Logger: c.Log}.Waits(ctx, unfinished)
+			return waits, c.DatabaseError("waits", err)
 		})
 	}
 	rows := make(jobRows, len(jobs))

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
 func (a *apiHandler) databaseResponds(ctx context.Context) bool {
-	return a.probe.Responds(ctx, a.cfg.Client, min(probe.Timeout, a.cfg.Timeout))
+	c := core.Of(a.cfg.Client)
+	return a.probe.Responds(ctx, c.Store, c.Pool, min(probe.Timeout, a.cfg.Timeout))
 }
 
 // timeoutError returns err, unless the request ran out of time although the database responds.

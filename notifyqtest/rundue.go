@@ -126,12 +126,12 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 	for channel := range cfg.Providers {
 		channels = append(channels, string(channel))
 	}
-	core.Reattach(&cfg) // as NewWorker does
+	hasUsers := core.Of(&cfg).Users != nil
 	var hooks store.Hooks
-	if cfg.Resolve != nil {
+	if cfg.Resolve != nil || hasUsers {
 		hooks |= store.HookResolve
 	}
-	if cfg.Prepare != nil {
+	if cfg.Prepare != nil || hasUsers {
 		hooks |= store.HookPrepare
 	}
 	ticker := time.NewTicker(pollEvery)

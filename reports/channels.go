@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -15,14 +16,13 @@ import (
 // setChannels validates and copies the channels of cfg. The handler's sources must be complete.
 func (h *handler) setChannels(cfg Config) error {
 	h.channels, h.served = slices.Clone(cfg.Channels), map[string][]notifyq.Channel{}
-	check := core.Of(new(notifyq.Client)).CheckChannel
 	for provider, channels := range cfg.ProviderChannels {
 		if h.sources[provider].channel == "" && provider != "other" {
 			return invalid("ProviderChannels", `must name only vendors that have a secret, such as "twilio", or "other"`)
 		}
 		for _, channel := range channels {
-			if err := check("ProviderChannels["+provider+"]", string(channel)); err != nil {
-				return err
+			if rule := textrule.Channel(string(channel)); rule != "" {
+				return invalid("ProviderChannels["+provider+"]", rule)
 			}
 		}
 		h.served[provider] = slices.Clone(channels)

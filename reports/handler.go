@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/quota"
@@ -146,7 +147,7 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 	for batch := range slices.Chunk(append(reports, copies...), notifyq.MaxReports) {
 		recorded, err := h.client.RecordReports(ctx, batch)
 		if err != nil {
-			if client, ok := h.client.(*notifyq.Client); ok && probe.TimedOut(ctx, err) && h.probe.Responds(ctx, client, probe.Timeout) {
+			if client, ok := h.client.(*notifyq.Client); ok && probe.TimedOut(ctx, err) && h.databaseResponds(ctx, client) {
 				return result{}, errTimedOut
 			}
 			return result{}, fmt.Errorf("record reports: %w", inRequest(err, positions))
@@ -162,4 +163,9 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 		h.onSkip(provider, counts.Skipped)
 	}
 	return counts, nil
+}
+
+func (h *handler) databaseResponds(ctx context.Context, client *notifyq.Client) bool {
+	c := core.Of(client)
+	return h.probe.Responds(ctx, c.Store, c.Pool, probe.Timeout)
 }

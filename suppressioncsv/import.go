@@ -109,7 +109,7 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 		return Result{}, atLine(f.rows.Line, err)
 	}
 	if f.untyped > 0 {
-		core.Of(client).Warn(ctx, "import suppressions", fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
+		core.Warn(ctx, core.Of(client).Log, "import suppressions", fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
 			"which also blocks essential messages such as login codes. Set a type for the import, such as bounce or unsubscribe.", f.untyped))
 	}
 	return f.result, err

@@ -120,23 +120,26 @@ func (s *Set) current() (*library, error) {
 //
 // The client's Reveal method, and thus the console, also renders messages with s.
 func (s *Set) Attach(cfg *notifyq.ClientConfig) {
-	core.RecordOf(cfg).Templates = sample.SourceOf(s)
-	core.Attach(cfg, s.wrapValidators)
+	stages := core.Of(cfg)
+	stages.Render = s.renderValid
+	stages.Templates = sample.SourceOf(s)
+	s.setStandIns(cfg)
 }
 
-// wrapValidators can be repeated, because the inner wrappers then see a payload that is already rendered.
-func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
+// setStandIns makes the validators in cfg render too, for programs that call them; see core.StandIns.
+func (s *Set) setStandIns(cfg *notifyq.ClientConfig) {
+	standIns := &core.Of(cfg).StandIns
 	payloads, validate := cfg.Payloads, cfg.Validate
 	cfg.Payloads = maps.Clone(payloads)
 	for channel, check := range payloads {
-		cfg.Payloads[channel] = core.Wrapping(check, func(payload json.RawMessage) error {
+		cfg.Payloads[channel] = core.Replace(standIns, check, func(payload json.RawMessage) error {
 			if check == nil || content.IsTemplate(payload) { // rendering needs the whole notification
 				return nil
 			}
 			return check(payload)
 		})
 	}
-	cfg.Validate = core.Wrapping(validate, func(n notifyq.Notification) (err error) {
+	cfg.Validate = core.Replace(standIns, validate, func(n notifyq.Notification) (err error) {
 		if content.IsTemplate(n.Payload) {
 			if n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User)); err != nil {
 				return err

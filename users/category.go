@@ -80,7 +80,7 @@ func (cat *Category) channelNames() (all []notifyq.Channel) {
 }
 
 func (c *Client) checkCategory(name string, cat *Category) error {
-	if err := cmp.Or(c.core.CheckChannel("Name", name), c.core.CheckText("Title", cat.Title, 255)); err != nil {
+	if err := cmp.Or(checkChannel("Name", name), checkText("Title", cat.Title, 255)); err != nil {
 		return err
 	}
 	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
@@ -103,9 +103,9 @@ func (c *Client) checkCategory(name string, cat *Category) error {
 }
 
 func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
-	err := c.core.CheckChannel(field+"Channel", string(v.Channel))
+	err := checkChannel(field+"Channel", string(v.Channel))
 	if v.Fallback != "" {
-		err = cmp.Or(err, c.core.CheckChannel(field+"Fallback", string(v.Fallback)))
+		err = cmp.Or(err, checkChannel(field+"Fallback", string(v.Fallback)))
 	}
 	switch {
 	case err != nil:
@@ -201,7 +201,7 @@ func (c *Client) checkUnscoped() error {
 // DeleteCategory removes a category for all tenants, or returns [notifyq.ErrNotFound]. It leaves the preference page, and new
 // notices are refused. Its policy, inbox items and users' choices stay. Waiting jobs are still sent, even if their item is read.
 func (c *Client) DeleteCategory(ctx context.Context, name string) error {
-	if err := cmp.Or(c.checkUnscoped(), c.core.CheckChannel("Name", name)); err != nil {
+	if err := cmp.Or(c.checkUnscoped(), checkChannel("Name", name)); err != nil {
 		return err
 	}
 	return c.write(ctx, "delete category", func(q store.Querier) error {

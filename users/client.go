@@ -35,6 +35,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
@@ -75,7 +76,7 @@ type Client struct {
 	pool    *pgxpool.Pool
 	root    *notifyq.Client // for all tenants
 	queue   *notifyq.Client // for tenant
-	core    core.Parts
+	core    *core.Client[notifyq.Policy]
 	cfg     Config
 	prefix  string // the quoted schema and a dot
 	streams *hub
@@ -118,20 +119,22 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	if err != nil {
 		return nil, invalid("TokenKeys", err.Error())
 	}
-	parts := core.Of(queue)
-	if parts.Scoped {
+	internals := core.Of(queue)
+	if internals.Tenant != nil {
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
 	}
 	c := &Client{
-		pool: pool, root: queue, queue: queue.ForTenant(""), core: parts, cfg: cfg, prefix: schema.Quote(parts.Store.Schema()) + ".",
+		pool: pool, root: queue, queue: queue.ForTenant(""), core: internals, cfg: cfg, prefix: schema.Quote(internals.Store.Schema()) + ".",
 		sweptAt: new(atomic.Pointer[time.Time]), tokenKeys: tokenKeys,
 		logged: new(loggedWarnings), streams: newHub(), inboxCaps: new(inboxCaps),
 	}
+	added := internals.StoredUsers() // a client without templates keeps those of an earlier one
+	added.Directory = directory{c}
 	if cfg.Templates != nil {
-		parts.MissingFiles.Store(new(c.missingFiles))
-		parts.Templates.Store(sample.SourceOf(cfg.Templates))
+		added.Templates = sample.SourceOf(cfg.Templates)
+		added.MissingFiles = c.missingFiles
 	}
-	parts.Directory.Store(directory{c})
+	internals.Users.Store(&added)
 	c.warnOfURL(context.Background(), "configure users")
 	return c, nil
 }
@@ -143,7 +146,7 @@ func (c *Client) ForTenant(tenant string) *Client {
 	scoped.tenant = tenant
 	scoped.scoped = true
 	scoped.queue = c.root.ForTenant(tenant)
-	scoped.broken = cmp.Or(c.broken, c.core.CheckText("Tenant", tenant, notifyq.MaxTenantBytes))
+	scoped.broken = cmp.Or(c.broken, checkText("Tenant", tenant, notifyq.MaxTenantBytes))
 	if c.scoped && c.tenant != tenant {
 		scoped.broken = invalid("Tenant", "must match the client's tenant")
 	}
@@ -271,6 +274,26 @@ func (c *Client) lock(ctx context.Context, q store.Querier, name ...string) erro
 func (c *Client) qualify(sql string) string { return strings.ReplaceAll(sql, "@", c.prefix) }
 
 func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }
+
+func checkText(field, value string, maxBytes int) error {
+	return invalidIf(field, textrule.Text(value, maxBytes))
+}
+
+// checkName is like checkText but also rejects blank values.
+func checkName(field, value string, maxBytes int) error {
+	return invalidIf(field, textrule.Name(value, maxBytes))
+}
+
+// checkChannel validates the name of a channel or category.
+func checkChannel(field, name string) error { return invalidIf(field, textrule.Channel(name)) }
+
+// invalidIf returns nil if no rule is broken.
+func invalidIf(field, brokenRule string) error {
+	if brokenRule == "" {
+		return nil
+	}
+	return invalid(field, brokenRule)
+}
 
 func tooMany(field string, most int) error {
 	return invalid(field, fmt.Sprintf("must have at most %d entries", most))

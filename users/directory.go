@@ -102,11 +102,11 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 	if p.Cursor != "" {
 		text, err := base64.RawURLEncoding.DecodeString(p.Cursor)
 		tenant, id, _ = strings.Cut(string(text), "\n")
-		if cmp.Or(err, c.checkID("", id), c.core.CheckText("", tenant, notifyq.MaxTenantBytes)) != nil || !p.AllTenants && tenant != c.tenant {
+		if cmp.Or(err, c.checkID("", id), checkText("", tenant, notifyq.MaxTenantBytes)) != nil || !p.AllTenants && tenant != c.tenant {
 			return "", "", invalid("Cursor", "must come from a previous page")
 		}
 	}
-	return tenant, id, c.core.CheckText("Search", p.Search, maxSearchBytes)
+	return tenant, id, checkText("Search", p.Search, maxSearchBytes)
 }
 
 // readUsers runs a statement that selects summarySQL. An export also gets past contacts and subscriptions.

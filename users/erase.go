@@ -58,7 +58,7 @@ delete from @users u where u.ref = $2::uuid`
 // A user's latest 50 past addresses and 50 past devices are kept for this call. It spares a national phone number that matches
 // numbers in several countries, but still erases the user's own jobs.
 func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (total notifyq.Erased, err error) {
-	err = cmp.Or(c.broken, c.checkID("ID", id), c.core.CheckText("Actor", op.Actor, 255), c.core.CheckText("Reason", op.Reason, 255))
+	err = cmp.Or(c.broken, c.checkID("ID", id), checkText("Actor", op.Actor, 255), checkText("Reason", op.Reason, 255))
 	if err != nil {
 		return total, err
 	}

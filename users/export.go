@@ -46,7 +46,7 @@ func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.
 
 // disclose returns a user with all contacts, once the access is in the audit log.
 func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Operation) (u UserSummary, err error) {
-	if err := cmp.Or(c.core.CheckText("Actor", op.Actor, 255), c.core.CheckName("Reason", op.Reason, 255)); err != nil {
+	if err := cmp.Or(checkText("Actor", op.Actor, 255), checkName("Reason", op.Reason, 255)); err != nil {
 		return u, err
 	}
 	if c.joined() {

@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -439,9 +440,9 @@ func (f *fanOut) result(ctx context.Context) Result {
 	}
 	for i, g := range f.payloads.warnings {
 		if i < maxGaps {
-			f.c.core.Collect(ctx, fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
+			core.WarningsOf(ctx).Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
 		} else if i == maxGaps {
-			f.c.core.Collect(ctx, fmt.Sprintf("The log has %d more as notice.incomplete.", len(f.payloads.warnings)-i))
+			core.WarningsOf(ctx).Add(fmt.Sprintf("The log has %d more as notice.incomplete.", len(f.payloads.warnings)-i))
 		}
 		f.c.core.Log.WarnContext(ctx, "notice.incomplete", "tenant", f.c.tenant, "category", f.n.Category, "channel", g.channel, "reason", g.reason)
 	}

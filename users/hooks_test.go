@@ -60,21 +60,57 @@ func TestHooksThatAreSetAfterAttachRunInOrder(t *testing.T) {
 	}
 }
 
-func TestOnlyTheApplicationsPrepareHookSeesEveryJob(t *testing.T) {
+func TestUsersPrepareOnlyTheJobsThatNeedIt(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
-	own := a.worker
-	own.Prepare = func(context.Context, *notifyq.Delivery) error { return nil }
-	core.Reattach(&own)
-	require.Nil(t, core.RecordOf(&own).NeedsPrepare)
-
-	core.Reattach(&a.worker)
-	needs := core.RecordOf(&a.worker).NeedsPrepare
+	needs := core.Of(&a.worker).Users.NeedsPrepare
 	var job store.Claimed
 	job.Payload = []byte(`{"text":"t"}`)
 	require.False(t, needs(&job))
 	job.Templated = true
 	require.True(t, needs(&job))
+}
+
+func TestAProgramCanCallTheHooksThatAttachSets(t *testing.T) {
+	t.Parallel()
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"news/email.tmpl": {Data: []byte(`{{define "subject"}}{{.Data.text}}{{end}}{{define "text"}}t{{end}}`)},
+	}})
+	require.NoError(t, err)
+	payload, err := templates.Payload("news", "", json.RawMessage(`{"text":"Hello"}`))
+	require.NoError(t, err)
+
+	var validated string
+	client := notifyq.ClientConfig{
+		Payloads: map[notifyq.Channel]func(json.RawMessage) error{email: smtp.Check},
+		Validate: func(n notifyq.Notification) error { validated = string(n.Payload); return nil },
+	}
+	set.Attach(&client)
+	require.NoError(t, client.Payloads[email](payload))
+	require.Error(t, client.Payloads[email]([]byte(`{}`)))
+	require.NoError(t, client.Validate(notifyq.Notification{Channel: email, Payload: payload}))
+	require.JSONEq(t, `{"subject":"Hello","text":"t"}`, validated)
+
+	a := newApp(t)
+	people, err := users.New(a.pool, a.queue, users.Config{Templates: set})
+	require.NoError(t, err)
+	var calls []string
+	worker := notifyq.WorkerConfig{
+		Resolve: func(_ context.Context, targets []*notifyq.Target) error {
+			calls = append(calls, targets[0].Unreachable)
+			return nil
+		},
+		Prepare: func(_ context.Context, d *notifyq.Delivery) error {
+			calls = append(calls, string(d.Payload))
+			return nil
+		},
+	}
+	people.Attach(&worker)
+	d := notifyq.Delivery{Channel: email, Payload: payload}
+	require.NoError(t, worker.Resolve(t.Context(), []*notifyq.Target{{User: "nobody", Channel: email, Recipient: "a@example.com"}}))
+	require.NoError(t, worker.Prepare(t.Context(), &d))
+	require.Equal(t, []string{"unknown_user", string(payload)}, calls)
+	require.JSONEq(t, `{"subject":"Hello","text":"t"}`, string(d.Payload))
 }
 
 func TestValidatorsSeeRenderedPayloadsInAnyOrder(t *testing.T) {

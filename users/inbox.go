@@ -168,11 +168,11 @@ func (c *Client) newFilter(key, group, category string) (filter, error) {
 	case group != "" && category != "":
 		return filter{}, invalid("Group", rule)
 	case key != "":
-		return filter{listKeySQL, findKeySQL, []any{c.tenant, key}}, c.core.CheckName("Key", key, maxKeyBytes)
+		return filter{listKeySQL, findKeySQL, []any{c.tenant, key}}, checkName("Key", key, maxKeyBytes)
 	case group != "":
-		return filter{listGroupSQL, findGroupSQL, []any{c.tenant, group}}, c.core.CheckName("Group", group, maxGroupBytes)
+		return filter{listGroupSQL, findGroupSQL, []any{c.tenant, group}}, checkName("Group", group, maxGroupBytes)
 	case category != "":
-		return filter{listCategorySQL, findCategorySQL, []any{c.tenant, category}}, c.core.CheckChannel("Category", category)
+		return filter{listCategorySQL, findCategorySQL, []any{c.tenant, category}}, checkChannel("Category", category)
 	}
 	return filter{listSQL: inboxSQL}, nil
 }

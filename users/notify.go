@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/base/unicode15"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -134,7 +135,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	}
 	c.warnOfDevices(own, f)
 	if result.Warning = warnings(); result.Warning != "" {
-		c.core.Collect(ctx, result.Warning)
+		core.WarningsOf(ctx).Add(result.Warning)
 	}
 	return result, nil
 }
@@ -161,10 +162,10 @@ func (c *Client) checkNotice(n *Notice) error {
 		n.Data = json.RawMessage(`{}`)
 	}
 	_, badName := templates.Payload(n.Template, "", nil)
-	err := cmp.Or(c.core.CheckName("Key", n.Key, maxKeyBytes), c.core.CheckChannel("Category", n.Category), renamed("Template", badName),
-		c.core.CheckText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkTimes())
+	err := cmp.Or(checkName("Key", n.Key, maxKeyBytes), checkChannel("Category", n.Category), renamed("Template", badName),
+		checkText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkTimes())
 	if n.Group != "" {
-		err = cmp.Or(err, c.core.CheckName("Group", n.Group, maxGroupBytes))
+		err = cmp.Or(err, checkName("Group", n.Group, maxGroupBytes))
 	}
 	switch {
 	case err != nil:
@@ -193,7 +194,7 @@ func (c *Client) checkExtra(n *Notice) error {
 		return tooMany("Extra", maxAddresses)
 	}
 	for _, channel := range slices.Sorted(maps.Keys(n.Extra)) {
-		if err := c.core.CheckChannel("Extra", string(channel)); err != nil {
+		if err := checkChannel("Extra", string(channel)); err != nil {
 			return err
 		}
 		field := fmt.Sprintf("Extra[%s]", channel)

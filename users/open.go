@@ -95,7 +95,7 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	c.channels = channels
 	faults := []error{a.configureWorker()}
 	for _, channel := range slices.Sorted(maps.Keys(s.Remote)) {
-		faults = append(faults, c.core.CheckChannel("Remote", string(channel)))
+		faults = append(faults, checkChannel("Remote", string(channel)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Categories)) {
 		faults = append(faults, within(fmt.Sprintf("Categories[%s].", name), c.checkDeclaration(name, s.Categories[name])))
@@ -114,6 +114,7 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 
 func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, error) {
 	cfg := s.Client
+	stages := core.Of(&cfg)
 	var badPayloads, badRecipients error
 	cfg.Payloads, badPayloads = forSubchannels("Client.Payloads", cfg.Payloads, channels)
 	cfg.Recipients, badRecipients = forSubchannels("Client.Recipients", cfg.Recipients, channels)
@@ -123,7 +124,8 @@ func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, 
 		}
 		cfg.Payloads[channel] = s.Remote[channel]
 		if s.Remote[channel] == nil {
-			cfg.Payloads[channel] = core.BuiltIn(validatorOf(s.Worker.Providers[channel]))
+			cfg.Payloads[channel] = validatorOf(s.Worker.Providers[channel])
+			stages.ProviderChecks = append(stages.ProviderChecks, string(channel))
 		}
 	}
 	if s.Config.Templates != nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -37,26 +36,27 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker.broken = nil
 	h := &hooks{c: &worker}
 	h.cache.Store(new(cachedCategories))
-	core.Attach(cfg, h.wrap)
+	stages := &userStages{Queue: c.root, Resolve: h.resolve, SkipRead: h.skipRead, Render: h.render, NeedsPrepare: h.needsPrepare}
+	attached := core.Of(cfg)
+	attached.Users = stages
+	attached.AttachCalls++
+
+	cfg.Client = cmp.Or(cfg.Client, c.root)
+	cfg.Resolve = core.Replace(&attached.StandIns, cfg.Resolve, standIn(stages, h.resolve, cfg.Resolve, nil))
+	cfg.Prepare = core.Replace(&attached.StandIns, cfg.Prepare, standIn(stages, h.skipRead, cfg.Prepare, h.render))
 }
 
-func (h *hooks) wrap(cfg *notifyq.WorkerConfig) {
-	cfg.Client = cmp.Or(cfg.Client, h.c.root)
-	cfg.Resolve = around(h, h.resolve, cfg.Resolve, nil)
-	if cfg.Prepare == nil || reflect.ValueOf(cfg.Prepare).Pointer() == reflect.ValueOf(h.prepare).Pointer() {
-		cfg.Prepare, core.RecordOf(cfg).NeedsPrepare = h.prepare, h.needsPrepare
-	} else { // the application's hook sees every job
-		cfg.Prepare, core.RecordOf(cfg).NeedsPrepare = around(h, h.screen, cfg.Prepare, h.render), nil
-	}
-}
+type userStages = core.UserStages[notifyq.Client, notifyq.Target, notifyq.Delivery]
 
-// around returns a hook that runs before, own and after, each of which may be nil. Inside another hook of h, it runs only own.
-func around[T any](h *hooks, before, own, after func(context.Context, T) error) func(context.Context, T) error {
+// standIn returns a hook for programs that call it; see core.StandIns. It runs before, own and after, each of which may be nil.
+// If the stages have begun, because the application's hook calls it in a worker, it runs only own.
+func standIn[T any](stages *userStages, before, own, after func(context.Context, T) error) func(context.Context, T) error {
 	return func(ctx context.Context, v T) error {
-		steps := []func(context.Context, T) error{own}
-		if ctx.Value(h) == nil {
-			ctx, steps = context.WithValue(ctx, h, true), append(steps[:0], before, own, after)
+		steps := []func(context.Context, T) error{before, own, after}
+		if stages.Began(ctx) {
+			steps = steps[1:2]
 		}
+		ctx = stages.Begin(ctx)
 		for _, step := range steps {
 			if step == nil {
 				continue
@@ -116,16 +116,6 @@ func (h *hooks) unlessRead(name string, channel notifyq.Channel) bool {
 func (h *hooks) needsPrepare(j *store.Claimed) bool {
 	return j.DigestSize > 0 || j.Templated || j.Packed || content.IsTemplate(j.Payload) ||
 		j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel))
-}
-
-// prepare is the Prepare hook of a worker whose application has none.
-func (h *hooks) prepare(ctx context.Context, d *notifyq.Delivery) error {
-	return around(h, h.screen, nil, h.render)(ctx, d)
-}
-
-// screen has the steps that come before the application's Prepare hook.
-func (h *hooks) screen(ctx context.Context, d *notifyq.Delivery) error {
-	return h.skipRead(ctx, d)
 }
 
 // render has the steps that come after the application's Prepare hook.
@@ -188,7 +178,7 @@ type resolution struct {
 	mayHaveChosen    bool
 }
 
-// resolve is the WorkerConfig.Resolve hook.
+// resolve applies what is stored about the targets' users.
 func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 	if len(targets) == 0 {
 		return nil

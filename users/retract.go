@@ -52,9 +52,9 @@ func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err
 	case (r.Key == "") == (r.Group == ""):
 		return done, invalid("Key", "must be set, or else be omitted for a group")
 	case r.Key != "":
-		err = c.core.CheckName("Key", r.Key, maxKeyBytes)
+		err = checkName("Key", r.Key, maxKeyBytes)
 	default:
-		err = c.core.CheckName("Group", r.Group, maxGroupBytes)
+		err = checkName("Group", r.Group, maxGroupBytes)
 	}
 	if err != nil {
 		return done, err

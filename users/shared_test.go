@@ -100,7 +100,7 @@ func TestBuiltInValidatorsSeeEveryRecipientOfANotice(t *testing.T) {
 	a := newApp(t, users.Via{Channel: email})
 	a.countRenderings(func(cfg *notifyq.ClientConfig) {
 		accepts := func(_, _, to string) bool { return to != "u0@example.com" && to != "u5@example.com" }
-		core.RecordOf(cfg).AcceptsRecipient = accepts
+		core.Of(cfg).AcceptsRecipient = accepts
 		cfg.Validate = func(n notifyq.Notification) error {
 			if accepts("", "", n.Recipient) {
 				return nil
@@ -172,7 +172,7 @@ func TestTheOrderOfUsersDoesNotDecideWhetherANoticeIsValid(t *testing.T) {
 	}
 
 	a.countRenderings(func(cfg *notifyq.ClientConfig) { // as the server does if tenants have their own providers
-		core.RecordOf(cfg).AcceptsRecipient = func(_, _, _ string) bool { return true }
+		core.Of(cfg).AcceptsRecipient = func(_, _, _ string) bool { return true }
 		cfg.Payloads, cfg.Validate = nil, func(n notifyq.Notification) error { return smtp.Check(n.Payload) }
 	})
 	n.Key = "the first subject is empty"

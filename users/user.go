@@ -46,7 +46,7 @@ type User struct {
 }
 
 func (c *Client) checkID(field, id string) error {
-	return c.core.CheckName(field, id, notifyq.MaxUserBytes)
+	return checkName(field, id, notifyq.MaxUserBytes)
 }
 
 var languageTag = regexp.MustCompile(`^[A-Za-z]{2,8}([-_][A-Za-z0-9]{1,8})*$`)
@@ -60,7 +60,7 @@ type contact struct {
 
 // checkUser validates u, and returns its normalized addresses. field prefixes the names in errors.
 func (c *Client) checkUser(field string, u *User) (addresses []contact, err error) {
-	switch err := cmp.Or(c.checkID(field+"ID", u.ID), c.core.CheckText(field+"Name", u.Name, 255)); {
+	switch err := cmp.Or(c.checkID(field+"ID", u.ID), checkText(field+"Name", u.Name, 255)); {
 	case err != nil:
 		return nil, err
 	case u.Locale != "" && (len(u.Locale) > 35 || !languageTag.MatchString(u.Locale)):
@@ -90,7 +90,7 @@ func (c *Client) checkContactChannel(field string, channel notifyq.Channel) erro
 	if covers(Inbox, channel) {
 		return invalid(field, "must not name the channel INBOX, which every user has")
 	}
-	return c.core.CheckChannel(field, string(channel))
+	return checkChannel(field, string(channel))
 }
 
 func (c *Client) contactOf(channel notifyq.Channel, recipient string) (contact, error) {

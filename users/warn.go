@@ -12,6 +12,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/base/suggest"
+	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
 const (
@@ -45,7 +46,7 @@ func (l *loggedWarnings) admit(text string) bool {
 
 // warn logs a probable mistake, and passes it to notifyq.Client.WithWarnings.
 func (c *Client) warn(ctx context.Context, action, text string) {
-	c.core.Collect(ctx, text)
+	core.WarningsOf(ctx).Add(text)
 	if c.logged.admit(text) {
 		c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 	}
@@ -53,7 +54,7 @@ func (c *Client) warn(ctx context.Context, action, text string) {
 
 // warnAlways is like warn for a lost value, which the limit on logged warnings must not hide.
 func (c *Client) warnAlways(ctx context.Context, action, text string) {
-	c.core.Collect(ctx, text)
+	core.WarningsOf(ctx).Add(text)
 	c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 }
 

@@ -5,20 +5,26 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
+// Wait is the main reason why an unfinished job has not been sent.
+type Wait struct {
+	Code string    // a notifyq.CauseCode
+	Due  time.Time // zero if the job is due, or if no time decides when it is
+}
+
 // Waits applies the rules of [Reader.Explain] to a list of jobs, and omits those that have finished.
 //
 // It takes three round trips, one for each channel, and two if a fallback is due. Each tenant and channel adds a few if it has
 // a rate, a quota, a budget or a failing route.
-func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]core.Wait, error) {
+func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]Wait, error) {
 	situations, err := r.Store.Situations(ctx, r.Pool, ids, r.Tenant)
 	if err != nil {
 		return nil, err
@@ -30,7 +36,7 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]core.
 	slices.SortFunc(situations, func(a, b store.Situation) int { // applyRate needs the order of the queue
 		return cmp.Or(a.Job.NextAttemptAt.Compare(b.Job.NextAttemptAt), bytes.Compare(a.Job.ID[:], b.Job.ID[:]))
 	})
-	waits := make(map[uuid.UUID]core.Wait, len(situations))
+	waits := make(map[uuid.UUID]Wait, len(situations))
 	for i := range situations {
 		s := &jobState{Situation: situations[i]}
 		if s.Job.Status > store.StatusProcessing {
@@ -47,11 +53,11 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]core.
 	return waits, nil
 }
 
-func (s *jobState) wait() core.Wait {
+func (s *jobState) wait() Wait {
 	causes := s.explain()
 	// A budget or quota follows the job's due time among the causes, but it is the reason that a list cannot show otherwise.
 	i := slices.IndexFunc(causes, func(c Cause) bool { return c.Code != CauseNotDue && c.Code != CauseRetry })
-	w := core.Wait{Code: string(causes[max(i, 0)].Code)}
+	w := Wait{Code: string(causes[max(i, 0)].Code)}
 	if due := s.Job.NextAttemptAt; !s.due() && slices.ContainsFunc(causes, func(c Cause) bool { return c.Code != CauseFallback && c.Until.Equal(due) }) &&
 		!store.IsWaitlistEnd(due) {
 		w.Due = due

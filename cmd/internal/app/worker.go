@@ -61,7 +61,7 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 			}
 		}
 	}
-	core.RecordOf(&w.cfg).ListsReviewed = true // by settings.Load, which knows the providers
+	core.Of(&w.cfg).ListsReviewed = true // by settings.Load, which knows the providers
 	attach(&w.cfg)
 	if s.ArchiveDir != "" {
 		if w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now); err != nil {

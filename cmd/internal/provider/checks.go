@@ -28,7 +28,7 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 		validators[channel] = c.notification
 		emails[channel], withoutPayload[string(channel)] = c.isEmail, c.withoutPayload
 	}
-	core.RecordOf(&cfg).AcceptsRecipient = func(tenant, channel, recipient string) bool {
+	core.Of(&cfg).AcceptsRecipient = func(tenant, channel, recipient string) bool {
 		check := withoutPayload[channel]
 		return check == nil || check(notifyq.Notification{Tenant: tenant, Channel: notifyq.Channel(channel), Recipient: recipient}) == nil
 	}

@@ -41,7 +41,7 @@ func TestRecipientThatAVendorCannotSendToIsRefused(t *testing.T) {
 	for providers, refused := range map[string]bool{"smtp": false, "ses": true, "resend": true, "postmark": true, "smtp,ses": true} {
 		cfg := apiChecks(t, "CHANNELS=EMAIL", "PROVIDER_EMAIL="+providers)
 		validate := cfg.Validate
-		require.Equal(t, !refused, core.RecordOf(&cfg).AcceptsRecipient("", "EMAIL", "jürgen@example.com"), "in a notice")
+		require.Equal(t, !refused, core.Of(&cfg).AcceptsRecipient("", "EMAIL", "jürgen@example.com"), "in a notice")
 		require.NoError(t, validate(notifyq.Notification{Channel: "EMAIL", Recipient: "Jürgen <j@bücher.example>"}))
 		err := validate(notifyq.Notification{Channel: "EMAIL", Recipient: "J <jürgen@example.com>"})
 		if refused {

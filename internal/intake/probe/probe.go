@@ -1,4 +1,4 @@
-// Package probe lets HTTP handlers test a client's database without adding to the public API.
+// Package probe lets HTTP handlers test their database after a timeout.
 //
 // A deadline usually expires in a database call, even if validation or a wait in this process has used the time. A timeout
 // is therefore blamed on the database only if a probe fails too.
@@ -10,17 +10,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 // Timeout is the usual timeout of a probe.
 const Timeout = time.Second
-
-// Client is a *notifyq.Client, which this package cannot import.
-type Client interface{ Wake() }
-
-// Database runs store.Probe on the client's pool. The root package sets it during initialization.
-var Database func(ctx context.Context, client Client) error
 
 // TimedOut reports whether a request failed because it ran out of time.
 func TimedOut(ctx context.Context, err error) bool {
@@ -35,13 +31,13 @@ type Shared struct {
 }
 
 // Responds reports whether the database is serving requests now. A result is reused for as long as the timeout.
-func (p *Shared) Responds(ctx context.Context, client Client, timeout time.Duration) bool {
+func (p *Shared) Responds(ctx context.Context, s *store.Store, pool *pgxpool.Pool, timeout time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Since(p.at) > timeout {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 		defer cancel()
-		err := Database(ctx, client)
+		err := s.Probe(ctx, pool)
 		p.at, p.responds = time.Now(), err == nil || store.Code(err) != "" && !store.IsTransientState(store.Code(err)) // such as read-only
 	}
 	return p.responds

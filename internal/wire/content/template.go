@@ -181,8 +181,15 @@ func ReplaceUser(payload []byte, u User) []byte {
 	return bytes.Join([][]byte{common, []byte(`,"user":`), user, []byte("}}")}, nil)
 }
 
-// IsLenient reports whether [WithTemplate] returned payload for a lenient user.
-func IsLenient(payload []byte) bool { return bytes.HasSuffix(payload, []byte(`,"lenient":true}}}`)) }
+// IsLenient reports whether a user from [CutUser] is lenient.
+func IsLenient(user []byte) bool {
+	for name, value := range strictjson.Members(user) {
+		if name == "lenient" {
+			return string(value) == "true"
+		}
+	}
+	return false
+}
 
 // MayBeTemplate is the part of [IsTemplate] that needs no parsing.
 func MayBeTemplate(payload []byte) bool {

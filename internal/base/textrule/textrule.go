@@ -1,0 +1,69 @@
+// Package textrule has the rules for names and short texts. Each function returns the rule that a value breaks, or "".
+package textrule
+
+import (
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// maxChannelBytes is notifyq.MaxChannelBytes.
+const maxChannelBytes = 64
+
+// Text checks text used in keys, headers and logs. It must be valid UTF-8 without control characters, line separators or
+// bidirectional controls.
+func Text(value string, maxBytes int) string {
+	switch {
+	case len(value) > maxBytes:
+		return fmt.Sprintf("must be at most %d bytes", maxBytes)
+	case isPlain(value):
+		return ""
+	case !utf8.ValidString(value):
+		return "must be valid UTF-8"
+	}
+	for _, r := range value {
+		if unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || unicode.Is(unicode.Bidi_Control, r) {
+			return "must not contain control characters"
+		}
+	}
+	return ""
+}
+
+// isPlain reports whether text is printable ASCII, which is the common case.
+func isPlain(text string) bool {
+	for i := range len(text) {
+		if text[i] < ' ' || text[i] > '~' {
+			return false
+		}
+	}
+	return true
+}
+
+// Name is like [Text] but also rejects blank values.
+func Name(value string, maxBytes int) string {
+	if rule := Text(value, maxBytes); rule != "" {
+		return rule
+	}
+	visible := func(r rune) bool { return !unicode.IsSpace(r) && !unicode.Is(unicode.Cf, r) }
+	if !strings.ContainsFunc(value, visible) {
+		return "must not be empty or blank"
+	}
+	return ""
+}
+
+// Channel checks the name of a channel or category.
+func Channel(name string) string {
+	const rule = "must be 1 to 64 letters, digits, '_', '.' and '-', and start with a letter"
+	letter := func(b byte) bool { return b|0x20 >= 'a' && b|0x20 <= 'z' }
+	if len(name) == 0 || len(name) > maxChannelBytes || !letter(name[0]) {
+		return rule
+	}
+	for i := range len(name) {
+		b := name[i]
+		if !letter(b) && (b < '0' || b > '9') && b != '_' && b != '.' && b != '-' {
+			return rule
+		}
+	}
+	return ""
+}

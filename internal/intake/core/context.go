@@ -1,0 +1,117 @@
+package core
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// The values that packages pass to each other through the context of a public method.
+
+// Warnings collects the warnings for the caller of notifyq.Client.WithWarnings.
+type Warnings struct {
+	Tenant *string // of the reader
+
+	mu    sync.Mutex
+	texts []string
+}
+
+type warningsKey struct{}
+
+// WithWarnings returns a context in which w collects the warnings.
+func WithWarnings(ctx context.Context, w *Warnings) context.Context {
+	return context.WithValue(ctx, warningsKey{}, w)
+}
+
+// WarningsOf returns the argument of [WithWarnings], or nil.
+func WarningsOf(ctx context.Context) *Warnings {
+	w, _ := ctx.Value(warningsKey{}).(*Warnings)
+	return w
+}
+
+// Add omits empty warnings, and those that an earlier call added. It does nothing if w is nil.
+func (w *Warnings) Add(warnings ...string) {
+	if w == nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	earlier := w.texts
+	for _, text := range warnings {
+		if text != "" && !slices.Contains(earlier, text) {
+			w.texts = append(w.texts, text)
+		}
+	}
+}
+
+func (w *Warnings) String() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return strings.Join(w.texts, " ")
+}
+
+// Warn passes warnings to the context's collector, or else logs them.
+func Warn(ctx context.Context, log *slog.Logger, action string, warnings ...string) {
+	warnings = slices.DeleteFunc(warnings, func(text string) bool { return text == "" })
+	if w := WarningsOf(ctx); w != nil {
+		w.Add(warnings...)
+	} else if len(warnings) > 0 {
+		log.Warn("operation.warning", "action", action, "warning", strings.Join(warnings, " "))
+	}
+}
+
+// Renders reports whether a complete payload can be rendered.
+type Renders func(channel string, payload []byte) bool
+
+type noticeKey struct{}
+
+// WithNotice says that the jobs scheduled with the returned context belong to one notice.
+func WithNotice(ctx context.Context, renders Renders) context.Context {
+	return context.WithValue(ctx, noticeKey{}, renders)
+}
+
+// NoticeOf returns the argument of [WithNotice], or nil.
+func NoticeOf(ctx context.Context) Renders {
+	renders, _ := ctx.Value(noticeKey{}).(Renders)
+	return renders
+}
+
+type actorKey struct{}
+
+// WithActor names the caller for the audit log, for the calls that take no notifyq.Operation.
+func WithActor(ctx context.Context, actor string) context.Context {
+	return context.WithValue(ctx, actorKey{}, actor)
+}
+
+// ActorOf returns the actor of [WithActor], or "".
+func ActorOf(ctx context.Context) string {
+	actor, _ := ctx.Value(actorKey{}).(string)
+	return actor
+}
+
+type skipCopiesKey struct{}
+
+// SkipCopies returns a context in which an erasure does not search other people's jobs for the address.
+func SkipCopies(ctx context.Context) context.Context {
+	return context.WithValue(ctx, skipCopiesKey{}, true)
+}
+
+// SkipsCopies reports whether ctx came from [SkipCopies].
+func SkipsCopies(ctx context.Context) bool { return ctx.Value(skipCopiesKey{}) != nil }
+
+type userMaskKey struct{}
+
+// WithUserMask limits the users that warnings name. mask returns the ID to show, or "" if the caller may not see the user.
+func WithUserMask(ctx context.Context, mask func(tenant, id string) string) context.Context {
+	return context.WithValue(ctx, userMaskKey{}, mask)
+}
+
+// MaskUser applies the function of [WithUserMask], if there is one.
+func MaskUser(ctx context.Context, tenant, id string) string {
+	if mask, ok := ctx.Value(userMaskKey{}).(func(tenant, id string) string); ok {
+		return mask(tenant, id)
+	}
+	return id
+}

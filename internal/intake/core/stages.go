@@ -1,0 +1,82 @@
+package core
+
+import (
+	"context"
+	"encoding/json"
+	"reflect"
+	"slices"
+
+	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// ClientStages is what this module's other packages add to a notifyq.ClientConfig.
+type ClientStages[Notification any] struct {
+	// Render returns the payload of a templated notification, rendered and accepted by check, which may be nil.
+	// templates.Set.Attach sets it, together with the Templates for Reveal.
+	Render    func(n Notification, check func(json.RawMessage) error) (json.RawMessage, error)
+	Templates *sample.Source
+
+	// ProviderChecks lists channels whose entry in Payloads only calls the checks of providers.
+	ProviderChecks []string
+	// AcceptsRecipient is set if all validators only call the checks of providers. It reports whether they accept a recipient
+	// with any valid payload.
+	AcceptsRecipient func(tenant, channel, recipient string) bool
+
+	StandIns StandIns
+}
+
+// WorkerStages is what this module's other packages add to a notifyq.WorkerConfig.
+type WorkerStages[Queue, Target, Delivery any] struct {
+	// Users is set by users.Client.Attach, which must be called only once.
+	Users       *UserStages[Queue, Target, Delivery]
+	AttachCalls int
+	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.
+	ListsReviewed bool
+
+	StandIns StandIns
+}
+
+// UserStages are the steps that package users adds around the application's Resolve and Prepare hooks.
+type UserStages[Queue, Target, Delivery any] struct {
+	Queue   *Queue // the default of WorkerConfig.Client
+	Resolve func(context.Context, []*Target) error
+	// SkipRead cancels a job whose inbox item was read. Render renders a job's template.
+	SkipRead, Render func(context.Context, *Delivery) error
+	// NeedsPrepare reports whether SkipRead or Render has anything to do. It is called after Resolve, and must not block.
+	NeedsPrepare func(*store.Claimed) bool
+}
+
+// Begin returns the context for the application's hook, in which the stand-ins for s run no stage again.
+func (s *UserStages[Queue, Target, Delivery]) Begin(ctx context.Context) context.Context {
+	return context.WithValue(ctx, s, true)
+}
+
+// Began reports whether ctx came from Begin.
+func (s *UserStages[Queue, Target, Delivery]) Began(ctx context.Context) bool {
+	return ctx.Value(s) != nil
+}
+
+// StandIns remembers the application's hooks that an Attach method has replaced.
+//
+// Programs may call the hooks of a configuration after Attach, and expect them to render and resolve. Attach therefore sets
+// stand-ins that do so. Clients and workers do not need them, so their constructors take the [Original] hooks back.
+type StandIns []standIn
+
+type standIn struct{ hook, original reflect.Value }
+
+// Replace records that hook stands in for original, and returns hook. It must be a closure, so that it has its own identity.
+func Replace[F any](s *StandIns, original, hook F) F {
+	*s = append(slices.Clip(*s), standIn{reflect.ValueOf(hook), reflect.ValueOf(original)}) // copies of a configuration share the array
+	return hook
+}
+
+// Original returns the function that hook stands in for, which may be nil. It returns any other hook unchanged.
+func Original[F any](s StandIns, hook F) F {
+	for _, replaced := range slices.Backward(s) {
+		if replaced.hook == reflect.ValueOf(hook) { // true only for the same closure
+			hook = replaced.original.Interface().(F)
+		}
+	}
+	return hook
+}

@@ -1,0 +1,198 @@
+package notifyq
+
+// This file has the order in which hooks run. Packages templates and users add stages around the application's hooks, in their
+// Attach methods:
+//
+//	at scheduling     render (templates), ClientConfig.Payloads, ClientConfig.Validate, ClientConfig.ValidateSender
+//	after the claim   resolve (users), WorkerConfig.Resolve, and then the pre-send checks of Worker.checks
+//	before the call   skip if read (users), WorkerConfig.Prepare, render (users)
+//
+// The second half of the file is the rest of what internal/intake/core offers to those packages.
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/postgres/replica"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
+)
+
+// validate runs the stages at scheduling.
+func (c *Client) validate(n Notification) (err error) {
+	rendered := n
+	if rendered.Payload, err = c.renderAndCheck(n); err != nil {
+		return err
+	}
+	if c.cfg.Validate != nil {
+		if err := c.cfg.Validate(rendered); err != nil {
+			return asInvalid("Notification", err)
+		}
+	}
+	if c.cfg.ValidateSender != nil {
+		if err := c.cfg.ValidateSender(n, c.senders[n.Tenant]); err != nil {
+			return asInvalid("Notification", err)
+		}
+	}
+	return nil
+}
+
+const noTemplates = "names a template, but the client has none; call templates.Set.Attach before NewClient"
+
+// renderAndCheck returns n's payload as it would be sent, if its entry in Payloads accepts that.
+func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
+	check := store.EntryFor(c.cfg.Payloads, n.Channel, n.User)
+	if render := core.Of(&c.cfg).Render; render != nil && content.IsTemplate(n.Payload) {
+		rendered, err := render(n, check)
+		if err != nil {
+			return nil, asInvalid("Notification", err)
+		}
+		return rendered, nil
+	}
+	if check == nil {
+		return n.Payload, nil
+	}
+	err := check(n.Payload)
+	switch {
+	case err == nil:
+		return n.Payload, nil
+	case !content.IsTemplate(n.Payload):
+		return nil, asInvalid("Payload", err)
+	case core.Of(&c.cfg).AcceptsRecipient != nil || store.EntryFor(c.providerChecks, n.Channel, n.User):
+		return nil, invalid("Payload", noTemplates) // a provider would blame a member that rendering adds
+	}
+	broken := asInvalid("Payload", err) // the application's validator may render the payload itself
+	return nil, invalid(broken.Field, broken.Rule+" (the payload "+noTemplates+")")
+}
+
+// resolveTargets runs the stages after the claim.
+func (cfg *WorkerConfig) resolveTargets(ctx context.Context, targets []*Target) error {
+	users := core.Of(cfg).Users
+	if users == nil {
+		return cfg.Resolve(ctx, targets)
+	}
+	if err := users.Resolve(ctx, targets); err != nil || cfg.Resolve == nil {
+		return err
+	}
+	return cfg.Resolve(users.Begin(ctx), targets)
+}
+
+// prepareDelivery runs the stages before the call.
+func (cfg *WorkerConfig) prepareDelivery(ctx context.Context, d *Delivery) error {
+	users := core.Of(cfg).Users
+	if users == nil {
+		return cfg.Prepare(ctx, d)
+	}
+	if err := users.SkipRead(ctx, d); err != nil {
+		return err
+	}
+	if cfg.Prepare != nil {
+		if err := cfg.Prepare(users.Begin(ctx), d); err != nil {
+			return err
+		}
+	}
+	return users.Render(ctx, d)
+}
+
+func (cfg *WorkerConfig) resolves() bool { return cfg.Resolve != nil || core.Of(cfg).Users != nil }
+func (cfg *WorkerConfig) prepares() bool { return cfg.Prepare != nil || core.Of(cfg).Users != nil }
+
+// needsPrepare selects the jobs for prepareDelivery. It is nil, for all jobs, if the application has its own hook.
+func (cfg *WorkerConfig) needsPrepare() func(*store.Claimed) bool {
+	if users := core.Of(cfg).Users; users != nil && cfg.Prepare == nil {
+		return users.NeedsPrepare
+	}
+	return nil
+}
+
+// removeStandIns leaves only the application's own hooks in cfg; see core.StandIns.
+func (cfg *ClientConfig) removeStandIns() {
+	standIns := core.Of(cfg).StandIns
+	if standIns == nil {
+		return
+	}
+	cfg.Validate = core.Original(standIns, cfg.Validate)
+	cfg.Payloads = maps.Clone(cfg.Payloads)
+	for channel, check := range cfg.Payloads {
+		cfg.Payloads[channel] = core.Original(standIns, check)
+	}
+}
+
+func (cfg *WorkerConfig) removeStandIns() {
+	stages := core.Of(cfg)
+	if stages.Users == nil {
+		return
+	}
+	cfg.Client = cmp.Or(cfg.Client, stages.Users.Queue)
+	cfg.Resolve = core.Original(stages.StandIns, cfg.Resolve)
+	cfg.Prepare = core.Original(stages.StandIns, cfg.Prepare)
+}
+
+// The values that core.Of returns.
+//
+//nolint:unused // package core calls their method
+type (
+	clientInternals = core.Hidden[core.Client[Policy]]
+	clientStages    = core.Hidden[core.ClientStages[Notification]]
+	workerStages    = core.Hidden[core.WorkerStages[Client, Target, Delivery]]
+)
+
+// coreMethods implements core.Methods.
+type coreMethods struct{ c *Client }
+
+func (m coreMethods) Wake(ctx context.Context) {
+	m.c.wakers.wake(ctx)
+	m.c.relays.wake(ctx)
+}
+
+func (m coreMethods) ReadStats(ctx context.Context, what string, query func(context.Context, *pgxpool.Pool) error) error {
+	err := m.c.read(ctx, statsLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		return true, query(ctx, from.Pool)
+	})
+	return databaseError(what, err)
+}
+
+func (coreMethods) DatabaseError(what string, err error) error { return databaseError(what, err) }
+
+func (m coreMethods) Canonical(channel, recipient string) string {
+	return m.c.suppressionAddress(Channel(channel), recipient)
+}
+
+func (m coreMethods) Canonicals(recipient string) []string {
+	return m.c.suppressionAddresses(recipient)
+}
+
+func (coreMethods) Rules(p *Policy) (category.Rules, error) { return p.rules() }
+
+func (m coreMethods) ServedChannels(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
+	defer cancel()
+	return m.c.channels.Served(ctx, m.c.store, m.c.pool)
+}
+
+func (m coreMethods) KnownChannels(ctx context.Context) ([]string, error) {
+	c := m.c
+	if c.broken != nil {
+		return nil, c.broken
+	}
+	names, err := c.store.ServedChannels(ctx, c.pool)
+	for _, channel := range slices.AppendSeq(slices.Clone(c.cfg.Channels), maps.Keys(c.cfg.Recipients)) {
+		names = append(names, string(channel))
+	}
+	if err != nil {
+		return names, databaseError("read channels", err)
+	}
+	return names, nil
+}
+
+func (m coreMethods) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
+	return m.c.warnOfCopies(ctx, tenant, user, recipients)
+}
