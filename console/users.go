@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/person"
+	"github.com/notifyq/notifyq/users"
 )
 
 var (
@@ -28,10 +30,24 @@ var (
 	}
 )
 
+// directory is what users.New leaves in its client. The console uses only the types of package users, so that a program
+// without users does not link their code.
+type directory interface {
+	// LocateUser returns the user whom ref stands for in URLs, in any tenant.
+	LocateUser(ctx context.Context, ref uuid.UUID) (tenant, id string, err error)
+	// ListUsers searches all tenants if tenant is nil.
+	ListUsers(ctx context.Context, tenant *string, p users.ListParams) (users.UserPage, error)
+	ExplainUser(ctx context.Context, tenant, id string, p users.ExplainParams) (users.Profile, error)
+	// RevealUser only writes the audit entry.
+	RevealUser(ctx context.Context, tenant, id string, op notifyq.Operation) error
+	ExportUser(ctx context.Context, tenant, id string, w io.Writer, op notifyq.Operation) error
+	EraseUser(ctx context.Context, tenant, id string, op notifyq.Operation) (notifyq.Erased, error)
+}
+
 // directory returns nil unless this process has users and the viewer may see them.
-func (req *request) directory() (d person.Directory) {
+func (req *request) directory() (d directory) {
 	if req.viewer.MayViewUsers {
-		d, _ = core.Of(req.client).StoredUsers().Directory.(person.Directory)
+		d, _ = core.Of(req.client).StoredUsers().Directory.(directory)
 	}
 	return d
 }
@@ -53,16 +69,12 @@ func (req *request) visibleUser(tenant, id string) string {
 }
 
 // findUsers searches the users that the viewer may see. A tenant narrows the search.
-func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
+func (req *request) findUsers(tenant *string, p users.ListParams) (rows []userRow, next string, err error) {
 	d, own := req.directory(), req.usersTenant()
 	if d == nil || tenant != nil && own != nil && *tenant != *own {
 		return nil, "", nil
 	}
-	if tenant = cmp.Or(tenant, own); tenant != nil {
-		d = d.In(*tenant)
-	}
-	p.AllTenants = tenant == nil
-	page, err := d.List(req.ctx(), p)
+	page, err := d.ListUsers(req.ctx(), cmp.Or(tenant, own), p)
 	for _, u := range page.Items {
 		rows = append(rows, userRow{UserSummary: u})
 	}
@@ -74,11 +86,11 @@ func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userR
 
 // userRow masks a user's personal data, unless it is revealed.
 type userRow struct {
-	person.UserSummary
+	users.UserSummary
 	Revealed bool
 }
 
-func (u userRow) URL() string { return "users/" + person.Ref(&u.UserSummary).String() }
+func (u userRow) URL() string { return "users/" + core.Of(&u.UserSummary).String() }
 
 // Key masks the user's addresses and name in an ID or an idempotency key.
 func (u userRow) Key(key string) string {
@@ -94,7 +106,7 @@ func (u userRow) Key(key string) string {
 }
 
 // NoticeKey also masks the jobs' recipients, which can be devices or past addresses.
-func (u userRow) NoticeKey(n person.NoticeRecord) string {
+func (u userRow) NoticeKey(n users.NoticeRecord) string {
 	for _, o := range n.Outcomes {
 		if o.Recipient != "" && !u.Revealed {
 			n.Key = mask.Key(n.Key, o.Recipient)
@@ -142,7 +154,7 @@ func listUsers(req *request) (err error) {
 	if page.formData, err = req.formData(); err != nil {
 		return err
 	}
-	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), person.ListParams{Search: page.text("q"), Cursor: page.Get("cursor")})
+	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), users.ListParams{Search: page.text("q"), Cursor: page.Get("cursor")})
 	if err != nil {
 		return err
 	}
@@ -167,7 +179,7 @@ func userOfJob(req *request) error {
 	if err != nil {
 		return err
 	}
-	found, _, err := req.findUsers(&job.Tenant, person.ListParams{Search: job.User})
+	found, _, err := req.findUsers(&job.Tenant, users.ListParams{Search: job.User})
 	for _, u := range found {
 		if u.ID == job.User {
 			return req.redirect(u.URL())
@@ -179,8 +191,9 @@ func userOfJob(req *request) error {
 // userRequest is a request about one user.
 type userRequest struct {
 	*request
-	users person.Directory // of the user's tenant
-	id    string
+	users      directory
+	userTenant string
+	id         string
 }
 
 func onUser(serve func(*userRequest) error) func(*request) error {
@@ -193,19 +206,19 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 		if err != nil {
 			return errNoUser
 		}
-		tenant, id, err := d.Locate(req.ctx(), ref)
+		tenant, id, err := d.LocateUser(req.ctx(), ref)
 		if own := req.usersTenant(); err == nil && own != nil && *own != tenant {
 			return errNoUser
 		}
 		if err == nil {
-			err = serve(&userRequest{req, d.In(tenant), id})
+			err = serve(&userRequest{req, d, tenant, id})
 		}
 		return missing(err, errNoUser)
 	}
 }
 
 type userPage struct {
-	person.Profile
+	users.Profile
 	userRow
 	Cursor  string
 	reasons map[uuid.UUID]string // of the cancelled jobs
@@ -214,16 +227,16 @@ type userPage struct {
 // Caveat explains "Sent", or returns "" if no outcome has that badge.
 func (p *userPage) Caveat() string {
 	for i := range p.Notices {
-		if slices.ContainsFunc(p.Notices[i].Outcomes, func(o person.Outcome) bool { return o.Code == string(notifyq.CauseSent) }) {
+		if slices.ContainsFunc(p.Notices[i].Outcomes, func(o users.Outcome) bool { return o.Code == string(notifyq.CauseSent) }) {
 			return "“Sent” means that the provider accepted the message. " + diagnose.Unconfirmed
 		}
 	}
 	return ""
 }
 
-func (*userPage) Origin(c person.Choice) string { return person.Origin(c) }
+func (*userPage) Origin(c users.Choice) string { return person.Origin(c) }
 
-func (*userPage) Job(o person.Outcome) string {
+func (*userPage) Job(o users.Outcome) string {
 	if o.JobID == uuid.Nil {
 		return ""
 	}
@@ -231,10 +244,10 @@ func (*userPage) Job(o person.Outcome) string {
 }
 
 // Badge names an outcome. A report or an inbox item's state replaces "Sent".
-func (p *userPage) Badge(o person.Outcome) badge {
+func (p *userPage) Badge(o users.Outcome) badge {
 	status := notifyq.Status(o.Status)
 	switch {
-	case person.Undelivered(&o):
+	case diagnose.Undelivered(o.Code):
 		return badge{Text: actionLabel(o.Code), Class: "bad"}
 	case status == notifyq.StatusSent:
 		return badge{Text: actionLabel(o.Code), Class: "good"}
@@ -248,7 +261,7 @@ func (p *userPage) Badge(o person.Outcome) badge {
 
 func (u *userRequest) show(revealed bool) error {
 	cursor := u.r.URL.Query().Get("cursor")
-	p, err := u.users.Explain(diagnose.WithoutCaveat(u.ctx()), u.id, person.ExplainParams{Cursor: cursor}) // see Caveat
+	p, err := u.users.ExplainUser(diagnose.WithoutCaveat(u.ctx()), u.userTenant, u.id, users.ExplainParams{Cursor: cursor}) // see Caveat
 	if err != nil {
 		return err
 	}
@@ -258,7 +271,7 @@ func (u *userRequest) show(revealed bool) error {
 }
 
 // cancelReasons reads what an outcome does not include. A job that cannot be read is shown as cancelled.
-func (u *userRequest) cancelReasons(notices []person.NoticeRecord) map[uuid.UUID]string {
+func (u *userRequest) cancelReasons(notices []users.NoticeRecord) map[uuid.UUID]string {
 	reasons := map[uuid.UUID]string{}
 	for i := range notices {
 		for _, o := range notices[i].Outcomes {
@@ -288,7 +301,7 @@ func (u *userRequest) disclosure() (notifyq.Operation, error) {
 func (u *userRequest) reveal() error {
 	op, err := u.disclosure()
 	if err == nil {
-		err = u.users.Reveal(u.ctx(), u.id, op)
+		err = u.users.RevealUser(u.ctx(), u.userTenant, u.id, op)
 	}
 	if err != nil {
 		return err
@@ -307,7 +320,7 @@ func (u *userRequest) export() error {
 	defer cancel()
 	_ = http.NewResponseController(u.w).SetWriteDeadline(time.Now().Add(exportTimeout)) // a host's writer may not support it
 	file := &httpserver.Download{To: u.w, Name: "export.json", MediaType: "application/json"}
-	return file.End(ctx, u.users.Export(ctx, u.id, file, op))
+	return file.End(ctx, u.users.ExportUser(ctx, u.userTenant, u.id, file, op))
 }
 
 func (u *userRequest) eraseUser() error {
@@ -316,7 +329,7 @@ func (u *userRequest) eraseUser() error {
 		return err
 	}
 	defer u.shared.invalidate()
-	switch erased, err := u.users.Erase(u.ctx(), u.id, op); {
+	switch erased, err := u.users.EraseUser(u.ctx(), u.userTenant, u.id, op); {
 	case err != nil:
 		return err
 	case erased.InFlight > 0: // the page says that the erasure is incomplete

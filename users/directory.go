@@ -5,27 +5,66 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"io"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/address"
-	"github.com/notifyq/notifyq/internal/server/person"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-type (
-	// ListParams selects the users for [Client.List].
-	ListParams = person.ListParams
-	// UserPage is a page of users.
-	UserPage = person.UserPage
-	// UserSummary is a user with their tenant, addresses and devices.
-	UserSummary = person.UserSummary
-	// Contact is an address or a device.
-	Contact = person.Contact
-)
+// ListParams selects the users for [Client.List]. The zero value selects the first 50 of the client's tenant.
+type ListParams struct {
+	// Search is a user's ID, or a current or past address or device token.
+	Search string
+	// AllTenants includes every tenant. A client from ForTenant refuses it.
+	AllTenants bool
+	// Limit is at most 1,000.
+	Limit int
+	// Cursor is the NextCursor of the previous page.
+	Cursor string
+}
+
+// UserPage is a page of users, ordered by tenant and ID.
+type UserPage struct {
+	_          struct{}      `additionalProperties:"true"`
+	Items      []UserSummary `json:"items" nullable:"false"`
+	NextCursor string        `json:"nextCursor,omitempty" doc:"Absent on the last page"`
+}
+
+// UserSummary is a user with their addresses and devices.
+type UserSummary struct {
+	_        struct{}  `additionalProperties:"true"`
+	Tenant   string    `json:"tenant" doc:"Empty for the default tenant"`
+	ID       string    `json:"id"`
+	Name     string    `json:"name"`
+	Locale   string    `json:"locale"`
+	TimeZone string    `json:"timeZone"`
+	Erasing  bool      `json:"erasing" doc:"An erasure has begun, and must be repeated to finish"`
+	Contacts []Contact `json:"contacts" nullable:"false"`
+
+	userRef
+}
+
+// userRef is the random ID that stands for a user in the console's URLs. core.Of returns it.
+type userRef = core.Hidden[uuid.UUID] //nolint:unused // package core calls its method
+
+// Contact is an address or a device.
+type Contact struct {
+	_            struct{}        `additionalProperties:"true"`
+	Channel      notifyq.Channel `json:"channel"`
+	Address      string          `json:"address" doc:"For a device, its token or endpoint"`
+	Device       bool            `json:"device"`
+	Dead         bool            `json:"dead" doc:"Its provider has reported the device as unregistered"`
+	RegisteredAt time.Time       `json:"registeredAt"`
+	RemovedAt    time.Time       `json:"removedAt,omitzero" required:"false" doc:"Only in an export"`
+	Subscription json.RawMessage `json:"subscription,omitempty" doc:"Only in an export"`
+}
 
 const maxSearchBytes = 2048
 
@@ -113,9 +152,9 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sql string, args ...any) ([]UserSummary, error) {
 	all, u := []UserSummary{}, UserSummary{Contacts: []Contact{}}
 	var keys columns
-	err := c.query(ctx, q, sql, args, []any{person.Ref(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
+	err := c.query(ctx, q, sql, args, []any{core.Of(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
 		all = append(all, u)
-		keys.add(u.Tenant, person.Ref(&u).String())
+		keys.add(u.Tenant, core.Of(&u).String())
 		return nil
 	})
 	if err != nil || keys == nil {
@@ -138,14 +177,12 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 	})
 }
 
-// directory serves the console.
+// directory serves the console and replays. The console declares its interface, and names the tenant in each call.
 type directory struct{ *Client }
-
-func (d directory) In(tenant string) person.Directory { return directory{d.ForTenant(tenant)} }
 
 const locateSQL = `select u.tenant, u.id from @users u where u.ref = $1::uuid`
 
-func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string, err error) {
+func (d directory) LocateUser(ctx context.Context, ref uuid.UUID) (tenant, id string, err error) {
 	err = d.read(ctx, "find user", func(q store.Querier) error {
 		return d.query(ctx, q, locateSQL, []any{ref}, []any{&tenant, &id}, nil)
 	})
@@ -155,7 +192,27 @@ func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string
 	return tenant, id, err
 }
 
-func (d directory) Reveal(ctx context.Context, id string, op notifyq.Operation) error {
-	_, err := d.disclose(ctx, "reveal_user", id, op)
+func (d directory) ListUsers(ctx context.Context, tenant *string, p ListParams) (UserPage, error) {
+	if tenant == nil {
+		p.AllTenants = true
+		return d.List(ctx, p)
+	}
+	return d.ForTenant(*tenant).List(ctx, p)
+}
+
+func (d directory) ExplainUser(ctx context.Context, tenant, id string, p ExplainParams) (Profile, error) {
+	return d.ForTenant(tenant).Explain(ctx, id, p)
+}
+
+func (d directory) RevealUser(ctx context.Context, tenant, id string, op notifyq.Operation) error {
+	_, err := d.ForTenant(tenant).disclose(ctx, "reveal_user", id, op)
 	return err
+}
+
+func (d directory) ExportUser(ctx context.Context, tenant, id string, w io.Writer, op notifyq.Operation) error {
+	return d.ForTenant(tenant).Export(ctx, id, w, op)
+}
+
+func (d directory) EraseUser(ctx context.Context, tenant, id string, op notifyq.Operation) (notifyq.Erased, error) {
+	return d.ForTenant(tenant).Erase(ctx, id, op)
 }
