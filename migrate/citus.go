@@ -30,9 +30,11 @@ begin
     end if;
 end $$;`
 
+const onCitusSQL = "select pg_catalog.current_setting('citus.version', true) is not null"
+
 // onCitus reports whether the server runs Citus.
 func onCitus(ctx context.Context, conn *pgx.Conn) (citus bool, err error) {
-	err = conn.QueryRow(ctx, "select pg_catalog.current_setting('citus.version', true) is not null").Scan(&citus)
+	err = conn.QueryRow(ctx, onCitusSQL).Scan(&citus)
 	return citus, err
 }
 

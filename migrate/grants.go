@@ -51,13 +51,15 @@ func grantsSQL(schemaName, role string) (string, error) {
 	return b.String(), nil
 }
 
+const roleExistsSQL = "select exists (select from pg_catalog.pg_roles where rolname = $1)"
+
 // checkGrantee verifies that the GrantTo role exists before any migration runs.
 func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	if opts.GrantTo == "" {
 		return nil
 	}
 	var exists bool
-	err := conn.QueryRow(ctx, "select exists (select from pg_catalog.pg_roles where rolname = $1)", opts.GrantTo).Scan(&exists)
+	err := conn.QueryRow(ctx, roleExistsSQL, opts.GrantTo).Scan(&exists)
 	if err == nil && !exists {
 		err = &schema.Error{Problem: schema.RoleMissing, Schema: opts.Schema, Role: opts.GrantTo}
 	}

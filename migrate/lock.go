@@ -41,12 +41,14 @@ func lock(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	return nil
 }
 
+const tryLockSQL = "select pg_catalog.pg_try_advisory_lock($1)"
+
 // poll tries to acquire an advisory lock until the deadline.
 func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline time.Time) error {
 	pause, notice := firstPoll, time.Now()
 	for {
 		var taken bool
-		if err := conn.QueryRow(ctx, "select pg_catalog.pg_try_advisory_lock($1)", key).Scan(&taken); err != nil {
+		if err := conn.QueryRow(ctx, tryLockSQL, key).Scan(&taken); err != nil {
 			return fmt.Errorf("acquire the lock: %w", err)
 		}
 		now := time.Now()

@@ -204,10 +204,12 @@ func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
 	return nil
 }
 
+const schemaExistsSQL = "select exists (select from pg_catalog.pg_namespace where nspname = $1)"
+
 // createSchema checks for the schema first, because even CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege.
 func createSchema(ctx context.Context, conn *pgx.Conn, name string) error {
 	var exists bool
-	err := conn.QueryRow(ctx, "select exists (select from pg_catalog.pg_namespace where nspname = $1)", name).Scan(&exists)
+	err := conn.QueryRow(ctx, schemaExistsSQL, name).Scan(&exists)
 	if err == nil && !exists {
 		_, err = conn.Exec(ctx, "create schema if not exists "+schema.Quote(name))
 	}

@@ -113,8 +113,10 @@ func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 	}
 }
 
+const lockTimeoutSQL = "select pg_catalog.set_config('lock_timeout', $1, false)"
+
 func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait time.Duration) error {
-	if _, err := conn.Exec(ctx, "select pg_catalog.set_config('lock_timeout', $1, false)", strconv.FormatInt(wait.Milliseconds(), 10)); err != nil {
+	if _, err := conn.Exec(ctx, lockTimeoutSQL, strconv.FormatInt(wait.Milliseconds(), 10)); err != nil {
 		return err
 	}
 	if index := building.FindStringSubmatch(s.sql); index != nil {
@@ -135,12 +137,12 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait tim
 
 // built reports whether a valid index exists. It drops an invalid index left by a failed build.
 func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid bool, err error) {
-	const find = `
+	const sql = `
 		select i.indisvalid from pg_catalog.pg_index i
 		  join pg_catalog.pg_class c on c.oid = i.indexrelid
 		  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 		 where n.nspname = $1 and c.relname = $2`
-	err = conn.QueryRow(ctx, find, schemaName, index).Scan(&valid)
+	err = conn.QueryRow(ctx, sql, schemaName, index).Scan(&valid)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return false, nil
 	}
