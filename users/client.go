@@ -265,10 +265,12 @@ func (c *Client) exec(ctx context.Context, q store.Querier, sql string, args ...
 	})
 }
 
+const lockNameSQL = `select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text`
+
 // lock waits for the other transactions that have locked the same name in the tenant.
 func (c *Client) lock(ctx context.Context, q store.Querier, name ...string) error {
 	key := strings.Join(append([]string{"notifyq users", c.prefix, c.tenant}, name...), "\n")
-	return c.exec(ctx, q, `select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text`, key)
+	return c.exec(ctx, q, lockNameSQL, key)
 }
 
 func (c *Client) qualify(sql string) string { return strings.ReplaceAll(sql, "@", c.prefix) }

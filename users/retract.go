@@ -255,10 +255,16 @@ func (n *Notice) tombstones() (tombstones columns) {
 	return tombstones
 }
 
+const (
+	probeSavepointSQL        = `savepoint notifyq_marks`
+	undoProbeSavepointSQL    = `rollback to ` + probeSavepointSQL
+	releaseProbeSavepointSQL = `release ` + probeSavepointSQL
+)
+
 // probeTombstones causes a serialization failure if the snapshot has missed a tombstone, by inserting it.
 func (f *fanOut) probeTombstones() {
-	f.q.Defer(`savepoint notifyq_marks`, nil, nil)
+	f.q.Defer(probeSavepointSQL, nil, nil)
 	f.q.Defer(f.c.qualify(addTombstonesSQL), f.n.tombstones().args(f.c.tenant), nil)
-	f.q.Defer(`rollback to savepoint notifyq_marks`, nil, nil)
-	f.q.Defer(`release savepoint notifyq_marks`, nil, nil)
+	f.q.Defer(undoProbeSavepointSQL, nil, nil)
+	f.q.Defer(releaseProbeSavepointSQL, nil, nil)
 }
