@@ -13,7 +13,7 @@ import (
 
 // APIKeys holds the API key statements for one schema. They are separate from Store, because queue roles may not create
 // keys and workers need not read them.
-type APIKeys struct{ hold, any, list, create, lock, replace, revoke, function string }
+type APIKeys struct{ hold, any, list, create, lock, replace, revoke, function, revokePublic, grant string }
 
 // NewAPIKeys renders the statements. The schema name must satisfy schema.ValidName.
 func NewAPIKeys(name string) *APIKeys {
@@ -21,7 +21,7 @@ func NewAPIKeys(name string) *APIKeys {
 	return &APIKeys{
 		hold: q(validKeysSQL), any: q(anyKeySQL), list: q(listKeysSQL),
 		create: q(createKeySQL), lock: q(lockKeysTableSQL), replace: q(replaceKeySQL), revoke: q(revokeKeySQL),
-		function: q("@change_tenant_key"),
+		function: q("@change_tenant_key"), revokePublic: q(revokePublicKeysSQL), grant: q(grantKeysSQL),
 	}
 }
 

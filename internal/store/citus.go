@@ -13,6 +13,8 @@ import (
 // isCitusSQL is cheaper than querying pg_extension, so every transaction can use it.
 const isCitusSQL = `current_setting('citus.version', true) is not null`
 
+const detectCitusSQL = `select ` + isCitusSQL
+
 // Detect selects the statements that suit the server, and queries it only until the first success. Every path to a
 // statement that forCitus rewrites must call it first.
 func (s *Store) Detect(ctx context.Context, q Querier) error {
@@ -20,7 +22,7 @@ func (s *Store) Detect(ctx context.Context, q Querier) error {
 		return nil
 	}
 	var citus bool
-	err := query(ctx, q, `select `+isCitusSQL, nil, func(rows pgx.Rows) (err error) {
+	err := query(ctx, q, detectCitusSQL, nil, func(rows pgx.Rows) (err error) {
 		citus, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[bool])
 		return err
 	})

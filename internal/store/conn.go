@@ -110,7 +110,7 @@ update @notifications n set erased_at = n.erased_at where n.id = $1::uuid`)
 func (s *Store) Probe(ctx context.Context, pool *pgxpool.Pool) error {
 	return poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(probeSQL), pgUUID(uuid.Nil))
-		b.Queue(`select ` + durabilityWriteSQL)
+		b.Queue(writeWALSQL)
 	})
 }
 
@@ -192,7 +192,7 @@ func rollBack(ctx context.Context, conn *pgx.Conn, cause error) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if _, err := conn.Exec(ctx, `rollback`); err != nil {
+	if _, err := conn.Exec(ctx, rollbackSQL); err != nil {
 		_ = conn.Close(ctx)
 		return cause
 	}

@@ -315,7 +315,7 @@ var recordErasureSQL = register(`select @record_erasure($1::text[], $2::text, $3
 // cannot write to a node in one transaction.
 func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string, tenant *string, by By, erased int) error {
 	if s.citusTexts.Load() != nil {
-		if _, err := q.Exec(ctx, `commit and chain`); err != nil {
+		if _, err := q.Exec(ctx, commitAndChainSQL); err != nil {
 			return err
 		}
 	}

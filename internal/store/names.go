@@ -51,10 +51,12 @@ var (
 	tenantDataWithoutKeysSQL = register(tenantDataTemplate, "{keys}", "")
 )
 
+const maySelectSQL = `select has_table_privilege($1::text, 'select')`
+
 // TenantData returns what each of the tenants has stored. It ignores API keys if the role may not read them.
 func (s *Store) TenantData(ctx context.Context, q Querier, tenants ...string) (map[string]TenantData, error) {
 	var seesKeys bool
-	if err := q.QueryRow(ctx, `select has_table_privilege($1::text, 'select')`, schema.Quote(s.schema)+".api_keys").Scan(&seesKeys); err != nil {
+	if err := q.QueryRow(ctx, maySelectSQL, schema.Quote(s.schema)+".api_keys").Scan(&seesKeys); err != nil {
 		return nil, err
 	}
 	sql := s.sql(tenantDataWithoutKeysSQL)

@@ -434,7 +434,7 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 
 // DurabilityWrite makes a write in a transaction that has only read; see durabilityWriteSQL.
 func (*Store) DurabilityWrite(ctx context.Context, q Querier) error {
-	_, err := q.Exec(ctx, `select `+durabilityWriteSQL)
+	_, err := q.Exec(ctx, writeWALSQL)
 	return err
 }
 

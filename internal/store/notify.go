@@ -28,6 +28,13 @@ const notifySQL = `select pg_notify($1, $2)`
 
 const notifyTxSQL = `select pg_notify($1, $2), pg_notify($3, $4)`
 
+const (
+	listenSQL           = `listen ` + notifyChannel
+	listenWithEventsSQL = listenSQL + `; listen ` + eventsChannel
+	stayIdleSQL         = listenSQL + `; set idle_session_timeout = 0`
+	unlistenSQL         = `unlisten ` + notifyChannel + `; unlisten ` + eventsChannel
+)
+
 // Notify announces a kind of work in a separate transaction.
 func (s *Store) Notify(ctx context.Context, pool *pgxpool.Pool, kind string) error {
 	channel := notifyChannel
@@ -56,9 +63,9 @@ func (s *Store) NotifiedKind(payload string) (kind string, ours bool) {
 // Listen subscribes conn to job notifications, and optionally to event notifications. It needs no transaction ID or
 // privilege.
 func (s *Store) Listen(ctx context.Context, conn *pgx.Conn, events bool) error {
-	sql := `listen ` + notifyChannel
+	sql := listenSQL
 	if events {
-		sql += `; listen ` + eventsChannel
+		sql = listenWithEventsSQL
 	}
 	_, err := conn.Exec(ctx, sql)
 	return err
@@ -67,11 +74,11 @@ func (s *Store) Listen(ctx context.Context, conn *pgx.Conn, events bool) error {
 // StayIdle exempts a listening session from the role's idle timeout. If that fails, the listener reconnects after each
 // timeout. The SQL starts like Listen's, so that pg_stat_activity shows the session's purpose.
 func StayIdle(ctx context.Context, conn *pgx.Conn) {
-	_, _ = conn.Exec(ctx, `listen `+notifyChannel+`; set idle_session_timeout = 0`, pgx.QueryExecModeSimpleProtocol)
+	_, _ = conn.Exec(ctx, stayIdleSQL, pgx.QueryExecModeSimpleProtocol)
 }
 
 // Unlisten undoes Listen.
 func Unlisten(ctx context.Context, conn *pgx.Conn) error {
-	_, err := conn.Exec(ctx, `unlisten `+notifyChannel+`; unlisten `+eventsChannel)
+	_, err := conn.Exec(ctx, unlistenSQL)
 	return err
 }

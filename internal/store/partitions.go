@@ -135,14 +135,14 @@ func (s *Store) OldestDue(
 ) (all []Oldest, took time.Duration, err error) {
 	var began, ended time.Time
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(`select clock_timestamp()`).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&began}) })
+		b.Queue(clockTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&began}) })
 		each(b, s.sql(oldestDueSQL), []any{channels, micros(margin)}, func(row pgx.CollectableRow) error {
 			var o Oldest
 			err := row.Scan(&o.Channel, &o.Priority, timeScanner{&o.At})
 			all = append(all, o)
 			return err
 		})
-		b.Queue(`select clock_timestamp()`).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&ended}) })
+		b.Queue(clockTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&ended}) })
 	})
 	if err != nil {
 		return nil, 0, err

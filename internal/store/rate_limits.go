@@ -200,7 +200,7 @@ func (s *Store) admit(
 		write.Queue(s.sql(deferSQL), deferArgs(deferrals)...).Query(collectIDs(&deferred))
 	}
 	s.queueUsageWrite(write, usage, deferrals)
-	write.Queue(`commit`)
+	write.Queue(commitSQL)
 	err := conn.SendBatch(ctx, write).Close()
 	return deferred, err
 }

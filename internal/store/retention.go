@@ -101,7 +101,7 @@ func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UU
 			return rollBack(ctx, conn, err)
 		}
 		s.queueDeleteOld(remove, ids, keep, &done)
-		remove.Queue(`commit`)
+		remove.Queue(commitSQL)
 		if err := conn.SendBatch(ctx, remove).Close(); err != nil {
 			return rollBack(ctx, conn, err)
 		}

@@ -42,6 +42,12 @@ update @user_notices n set id = m.id, first_id = coalesce(n.first_id, n.id)
           from moved offset 0) m
  where n.tenant = m.tenant and n.ref = m.ref and n.key = m.key`
 
+const (
+	createAdvancesSQL = `create table if not exists @notifyqtest_advances (micros bigint not null)`
+	addAdvanceSQL     = `insert into @notifyqtest_advances values ($1)`
+	sumAdvancesSQL    = `select coalesce(sum(micros), 0)::bigint from @notifyqtest_advances`
+)
+
 // Advance subtracts d from every stored time, and records it for Advanced.
 func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration) error {
 	if _, err := schema.Check(ctx, pool, s.schema); err != nil {
@@ -55,7 +61,7 @@ func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration
 	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 		shifts, err := collect(ctx, tx, shiftsSQL, []any{s.schema, schema.Tables()}, pgx.RowTo[string])
 		if err == nil {
-			_, err = tx.Exec(ctx, s.expand(`create table if not exists @notifyqtest_advances (micros bigint not null)`))
+			_, err = tx.Exec(ctx, s.expand(createAdvancesSQL))
 		}
 		if err != nil {
 			return err
@@ -67,7 +73,7 @@ func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration
 		if midnights != 0 {
 			s.shiftDays(&b, midnights)
 		}
-		b.Queue(s.expand(`insert into @notifyqtest_advances values ($1)`), micros(d))
+		b.Queue(s.expand(addAdvanceSQL), micros(d))
 		return tx.SendBatch(ctx, &b).Close()
 	})
 }
@@ -83,14 +89,16 @@ select pg_sleep(max(remaining))
 	return err
 }
 
+var shiftDaysSQL = []string{
+	`update @tenant_usage set day = day + $1::int`,
+	`update @tenant_usage_log set day = day + $1::int`,
+	`update @quota_reservations set day = day + $1::int`,
+}
+
 // shiftDays moves usage into the past. It takes a detour, because the keys of consecutive days would collide.
 func (s *Store) shiftDays(b *pgx.Batch, days int32) {
 	const detour = 1_000_000
-	for _, sql := range []string{
-		`update @tenant_usage set day = day + $1::int`,
-		`update @tenant_usage_log set day = day + $1::int`,
-		`update @quota_reservations set day = day + $1::int`,
-	} {
+	for _, sql := range shiftDaysSQL {
 		for _, by := range []int32{detour, -detour - days} {
 			b.Queue(s.expand(sql), by)
 		}
@@ -105,7 +113,7 @@ select statement_timestamp(), exists (select from pg_tables where schemaname = $
 	var sum int64
 	err = pool.QueryRow(ctx, usedSQL, s.schema).Scan(&now, &used)
 	if used {
-		err = pool.QueryRow(ctx, s.expand(`select coalesce(sum(micros), 0)::bigint from @notifyqtest_advances`)).Scan(&sum)
+		err = pool.QueryRow(ctx, s.expand(sumAdvancesSQL)).Scan(&sum)
 	}
 	return now, fromMicros(sum), err
 }

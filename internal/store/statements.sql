@@ -2,10 +2,16 @@
 --
 -- The statements that notifyq sends, by Go name, as the server receives them for the default schema.
 -- A builder's statement has {placeholders} for the parts that depend on the call.
--- The migrations are in the directory migrate.
+-- Package migrate also runs the migration files, and builds statements that name objects and roles.
 
 -- name: health.stateSQL
 select pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('default_transaction_read_only')::bool;
+
+-- name: migrate.built.sql
+select i.indisvalid from pg_catalog.pg_index i
+		  join pg_catalog.pg_class c on c.oid = i.indexrelid
+		  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+		 where n.nspname = $1 and c.relname = $2;
 
 -- name: migrate.checkMayCreate.sql
 select pg_catalog.current_database(), current_user::text, n.oid is not null,
@@ -29,26 +35,8 @@ select l.pid from pg_catalog.pg_locks l
 		 where l.locktype = 'advisory' and l.objsubid = 1 and l.granted
 		   and (l.classid::bigint << 32) | l.objid::bigint = $1;
 
--- name: migrate.inPLpgSQL
-do $$
-declare made text := rtrim(pg_get_functiondef('%s.check_invariants()'::regprocedure), e' \n');
-begin
-    if made like '%% LANGUAGE sql%%BEGIN ATOMIC%%END' then
-        execute replace(replace(made, ' LANGUAGE sql', ' LANGUAGE plpgsql'), e'\nBEGIN ATOMIC\n',
-                        e'\nAS $body$\n#variable_conflict use_column\nBEGIN RETURN QUERY\n') || ' $body$';
-    end if;
-end $$;;
-
--- name: migrate.keepErasureSQL
-do $$
-declare grantee text;
-begin
-    for grantee in select a.grantee::regrole::text from pg_catalog.pg_class c, pg_catalog.aclexplode(c.relacl) a
-                    where c.oid = '%[1]s.operations'::regclass and a.privilege_type = 'INSERT' and a.grantee <> 0
-                    union select 'pg_write_all_data' loop
-        execute 'grant execute on function %[1]s.record_erasure to ' || grantee;
-    end loop;
-end $$;
+-- name: migrate.lockTimeoutSQL
+select pg_catalog.set_config('lock_timeout', $1, false);
 
 -- name: migrate.oldestUser.sql
 select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_start), 0)::int
@@ -60,6 +48,9 @@ select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_
 		   and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
 		 order by a.xact_start limit 1;
 
+-- name: migrate.onCitusSQL
+select pg_catalog.current_setting('citus.version', true) is not null;
+
 -- name: migrate.progressSQL
 select p.phase, coalesce(100 * p.blocks_done / nullif(p.blocks_total, 0), 0), coalesce(p.current_locker_pid, 0)
 	  from pg_catalog.pg_stat_progress_create_index p where p.pid = $1;
@@ -69,8 +60,21 @@ select count(*) > 0, coalesce(bool_and(pg_catalog.pg_has_role(p.proowner, 'usage
 		  from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace and n.nspname = $1
 		 where p.proname in ('record_erasure', 'change_tenant_key') and pg_catalog.has_function_privilege('public', p.oid, 'execute');
 
+-- name: migrate.roleExistsSQL
+select exists (select from pg_catalog.pg_roles where rolname = $1);
+
 -- name: migrate.runStep.sql
 select s.setting::bigint from pg_catalog.pg_settings s where s.name = 'deadlock_timeout';
+
+-- name: migrate.schemaExistsSQL
+select exists (select from pg_catalog.pg_namespace where nspname = $1);
+
+-- name: migrate.tryLockSQL
+select pg_catalog.pg_try_advisory_lock($1);
+
+-- name: notifyqtest.NewSchema
+-- builder: a schema cannot be a parameter
+drop schema if exists {schema} cascade;
 
 -- name: schema.Unlogged.sql
 select pg_catalog.array_agg(c.relname::text order by c.relname)
@@ -112,6 +116,9 @@ select pg_catalog.pg_encoding_to_char(d.encoding), pg_catalog.current_setting('c
 		  left join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = $2 and c.relkind = 'r'
 		 where d.datname = pg_catalog.current_database();
 
+-- name: schema.versionSQL
+select coalesce(max(version), 0) from "notifyq".schema_version;
+
 -- name: store.Advanced.usedSQL
 select statement_timestamp(), exists (select from pg_tables where schemaname = $1 and tablename = 'notifyqtest_advances');
 
@@ -120,6 +127,18 @@ select pg_sleep(max(remaining))
   from (select extract(epoch from used_at - statement_timestamp()) + $1::bigint / 1e6 as remaining
           from "notifyq".category_usage where isfinite(used_at)) u
  where remaining <= 1;
+
+-- name: store.Unit, release
+-- builder: a nested unit has a longer name
+release savepoint {name};
+
+-- name: store.Unit, rollback
+-- builder: a nested unit has a longer name
+rollback to savepoint {name};
+
+-- name: store.Unit, savepoint
+-- builder: a nested unit has a longer name
+savepoint {name};
 
 -- name: store.activeTenantsSQL
 with recursive walk (tenant, n) as (
@@ -135,6 +154,9 @@ select u.tenant from generate_series($3::int, $4::int) d
                       where isfinite(u.day) and (u.day, u.tenant) >= (date 'epoch' + d, $1::text) and u.day <= date 'epoch' + d
                         and u.tenant <> chr(10)
                       order by u.day, u.tenant limit $2::int) u;
+
+-- name: store.addAdvanceSQL
+insert into "notifyq".notifyqtest_advances values ($1);
 
 -- name: store.addFallbacksSQL
 select job, "notifyq".add_fallback(job, after_us, channel, recipient, recipient_key, body::json, manifest::json, expiry)
@@ -556,6 +578,10 @@ select w.channel, w.priority, w.tenant, w.subqueue, w.step = $5::int,
      limit 1) else w.next_attempt_at end as due offset 0) oldest
  where w.tenant <= $3;
 
+-- name: store.beforeCommitSQL
+select set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
+                          else current_setting('synchronous_commit') end, true), pg_logical_emit_message(true, 'notifyq', '');
+
 -- name: store.beforeGroupValuesSQL
 select statement_timestamp(), "notifyq".group_subqueue($1::text, $2::text), starts_with(current_setting('datestyle'), 'ISO'), pg_current_xact_id()::text::bigint;
 
@@ -855,6 +881,9 @@ select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error i
 
 -- name: store.capRoomSQL
 select "notifyq".cap_room($1::text, $2::text);
+
+-- name: store.capSavepointSQL
+savepoint notifyq_cap;
 
 -- name: store.catchUpSQL
 with job as materialized (
@@ -1712,6 +1741,9 @@ update "notifyq".notifications n
        fallback_after_us = case when n.fallback_for is not null then coalesce(n.fallback_after_us, 0) end
  where n.id = any($1::uuid[]);
 
+-- name: store.clockTimeSQL
+select clock_timestamp();
+
 -- name: store.closeHoldsSQL
 delete from "notifyq".holds h using (
     select g.*, statement_timestamp() as now, statement_timestamp() + g.probe_in * interval '1 microsecond' as probe_at,
@@ -1727,6 +1759,12 @@ delete from "notifyq".category_usage u
             and (q.expires_at is null or q.expires_at > statement_timestamp())
             and (select encode(substr(sha256(convert_to(concat_ws(chr(10), n.tenant, n.category, n.recipient_key, n.recipient,
                                                            coalesce(n.time_zone, ''), n.channel, n.priority), 'UTF8')), 1, 16), 'hex')::uuid from "notifyq".notifications n where n.id = q.id) = $1 offset 0);
+
+-- name: store.commitAndChainSQL
+commit and chain;
+
+-- name: store.commitSQL
+commit;
 
 -- name: store.compactUsageSQL
 with mine as materialized (
@@ -1840,6 +1878,9 @@ select count(*) from (
             order by j.group_name, j.id limit 1) is null)
        and $5::text in ('', n.category) and $6::text in ('', n.key) and $7::text is not null
      order by n.created_at limit $8::bigint) n;
+
+-- name: store.createAdvancesSQL
+create table if not exists "notifyq".notifyqtest_advances (micros bigint not null);
 
 -- name: store.createCookieSecretSQL
 insert into "notifyq".console_seals (id, secret) values ('00000000-0000-0000-0000-000000000000', $1) on conflict (id) do nothing;
@@ -2090,6 +2131,9 @@ select coalesce(q.status, o.status) as status, coalesce(coalesce(
               where q.id >= (select first from bounds) order by q.id limit (select most from bounds)) q on q.id = n.id
   left join (select o.id, o.status, o.finished_at, o.reason = 'digested' and o.private_reason is null as digested from "notifyq".notification_outcomes o
               where o.id >= (select first from bounds) order by o.id limit (select most from bounds)) o on o.id = n.id) j;
+
+-- name: store.detectCitusSQL
+select current_setting('citus.version', true) is not null;
 
 -- name: store.digestTimeoutsSQL
 select set_config('lock_timeout', '250', true), set_config('idle_in_transaction_session_timeout', '10000', true), set_config('statement_timeout', '0', true);
@@ -3208,6 +3252,20 @@ with recursive found (tenant) as (
 )
 select f.tenant, $1::text from found f where f.tenant = coalesce($2::text, f.tenant) limit $3;
 
+-- name: store.findWithdrawableSQL
+-- builder: the scan depends on how the person is named, and may end at a time
+with page as materialized (
+    select x.id, x.fallback_id from {jobs}
+     order by {order}
+     limit $5
+)
+select (select count(*) from page), (select max(id::text)::uuid from page),
+       array(select page.id
+               from page
+              where page.fallback_id is not null
+                 or not exists (select from "notifyq".notification_outcomes o where o.id = page.id and o.status + 0 in (2, 5) offset 0)
+              order by page.id);
+
 -- name: store.finishPurgeSQL
 with reservations as (
     delete from "notifyq".quota_reservations x where x.tenant = $1
@@ -3228,6 +3286,15 @@ update "notifyq".tenant_purges set finished_at = $2 where tenant = $1;
 select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true);
+
+-- name: store.forceSettingsSQL
+select num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
+       set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true))
+  from set_config('notifyq.kept', concat_ws('|', current_setting('enable_seqscan'), current_setting('enable_bitmapscan'),
+       current_setting('enable_hashjoin'), current_setting('enable_mergejoin'), current_setting('jit'), current_setting('enable_sort'),
+       current_setting('enable_incremental_sort'), current_setting('plan_cache_mode'), current_setting('datestyle'),
+       current_setting('bytea_output'), current_setting('array_nulls'), current_setting('notifyq.kept', true)), true);
 
 -- name: store.formatsSQL
 select set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true);
@@ -3326,6 +3393,10 @@ select k.number::int - 1, u.*
        left join lateral (
            select q.claim_token, q.locked_at, q.next_attempt_at, q.priority from "notifyq".notification_queue q where q.id = r.job_id offset 0) q on true
      ) u;
+
+-- name: store.grantKeysSQL
+-- builder: a role cannot be a parameter
+grant execute on function "notifyq".change_tenant_key to {role};
 
 -- name: store.groupCancellationsSQL
 select count(*), count(*) filter (where o.private_reason is null and o.reason = 'digested'),
@@ -3508,6 +3579,10 @@ with dead as materialized (
 )
 update "notifyq".user_contacts c set suppression_id = d.id, dead_at = statement_timestamp() from dead d
  where c.canonical = any(array[d.canonical]) and c.ref::text = d.ref::text and c.channel || '' = d.channel;
+
+-- name: store.holdLockSQL
+select pg_catalog.pg_advisory_lock_shared($1), set_config('notifyq.worker', $1::bigint::text, false)
+ where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null;
 
 -- name: store.holdsOnSQL
 select h.*
@@ -4619,6 +4694,48 @@ select p.override, p.tenant, p.category, p.rules::text, p.updated_at, coalesce(p
  where (p.override, p.tenant, p.category) > ($1::boolean, $2::text, $3::text) and ($4::text is null or not p.override or p.tenant = $4)
  order by p.override, p.tenant, p.category limit $5;
 
+-- name: store.listSQL
+-- builder: each combination of filters has its own conditions
+with job as materialized (
+    select found.*
+      from (select {entry}, {candidate} as candidate from {walk} limit $2) page
+     cross join lateral (
+         select
+       n.id, coalesce(o.status, q.status, 0), n.tenant, coalesce(n.masked_key, n.idempotency_key), n.recipient, n.channel, n.priority,
+       coalesce(o.attempt_count, q.attempt_count, 0), coalesce(o.max_attempts, q.max_attempts, n.max_attempts),
+       coalesce(o.redrive_count, q.redrive_count, 0), coalesce(o.reconciliation_granted, q.reconciliation_granted, false),
+       coalesce(o.last_error, q.last_error, ''), coalesce(o.reason, ''), coalesce(o.provider_id, ''), coalesce(q.locked_by, ''),
+       coalesce(o.error_code, q.error_code, ''), coalesce(o.provider, q.provider, ''), coalesce(o.warning, ''), o.private_reason is true,
+       case when n.on_ambiguous & 2 > 0 then coalesce(n.group_name::text, '') || chr(10) || coalesce(n.category::text, '') || chr(10) || coalesce(n.time_zone::text, '') || case when num_nonnulls(n.sensitive, n.fallback_state, n.fallback_id, n.fallback_for, n.digest_key, n.digest_id, n.digest_window_us, n.digest_size, n.withdrawn, n.user_id, n.templated, n.shared_fallbacks[1]) = 0 then '' else chr(10) || coalesce(n.sensitive::text, '') || chr(10) || coalesce(n.fallback_state::text, '') || chr(10) || coalesce(n.fallback_id::text, '') || chr(10) || coalesce(n.fallback_for::text, '') || chr(10) || coalesce(n.digest_key::text, '') || chr(10) || coalesce(n.digest_id::text, '') || chr(10) || coalesce(n.digest_window_us::text, '') || chr(10) || coalesce(n.digest_size::text, '') || chr(10) || coalesce(n.withdrawn::text, '') || chr(10) || coalesce(n.user_id::text, '') || chr(10) || coalesce(n.templated::text, '') || chr(10) || coalesce(n.shared_fallbacks[1]::text, '') end end, coalesce(q.waits_for, ''), coalesce(n.delivery_state, ''), n.delivery_state_at,
+       n.scheduled_at, q.next_attempt_at, n.expires_at, q.leased_until, o.finished_at,
+       coalesce(o.last_redriven_at, q.last_redriven_at), n.erased_at, n.created_at, coalesce(o.finished_at, q.updated_at, n.created_at)
+           from "notifyq".notifications n
+           left join "notifyq".notification_queue q on q.id = n.id
+           left join "notifyq".notification_outcomes o on o.id = n.id
+          where n.id = page.id
+            and ($4::text is null or n.tenant is not distinct from $4)
+            and ($5::text is null or {recipient} is not distinct from $5)
+            and ($6::smallint is null or coalesce(o.status, q.status) = $6) and ($7::text is null or n.channel = $7)
+            and ($8::text is null or concat(o.last_error, q.last_error, o.error_code, q.error_code, o.reason, o.warning) collate "C" ilike $8)
+            and ($9::text[] is null or o.provider_id = any($9)) and ($10::text is null or n.group_name is not distinct from $10)
+            and ($11::text is null or n.category = $11) and ($12::text is null or n.delivery_state = $12)
+            and ($13::text is null or n.user_id is not distinct from $13) and ($14::timestamptz is null or n.scheduled_at <= $14)
+            and (not $15::boolean or n.category is null) and $16::smallint in (0, n.priority)
+         offset 0) found
+     where page.candidate
+     order by {order}
+     limit $3)
+select case when (select count(*) from job) < $3 then (select x.id from {walk} offset $2::bigint - 1 limit 1) end, job.*
+  from (select) always
+  left join job on true
+ order by job.id desc;
+
+-- name: store.listSuppressionsSQL
+-- builder: each combination of filters has its own conditions
+select s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
+       coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
+       s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '') from {source} where (s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3;
+
 -- name: store.listTenantGroupsSQL
 with recursive found (position, name, tenant) as (
     select 0, $2::text collate "C", $3::text collate "C"
@@ -4642,6 +4759,12 @@ select l.tenant, l.rate, coalesce(l.budgets, l.quotas)::text, l.backlog,
    and (l.paused_at is not null or l.quotas <> jsonb_build_object() or greatest(l.rate, l.backlog, l.weight, l.horizon_us) > 0
         or l.options is not null)
  order by l.tenant limit $2;
+
+-- name: store.listenSQL
+listen notifyq;
+
+-- name: store.listenWithEventsSQL
+listen notifyq; listen notifyq_events;
 
 -- name: store.lockDigestGroupsSQL
 insert into "notifyq".groups as g (tenant, name) select unnest($1::text[]), unnest($2::text[])
@@ -4668,6 +4791,14 @@ select count(pg_advisory_xact_lock(k)) from (select hashtextextended(name, 0) as
 
 -- name: store.lockEndpointCreationSQL
 select pg_advisory_xact_lock(hashtextextended('"notifyq". endpoints ' || $1::text, 0));
+
+-- name: store.lockFinishedSQL
+-- builder: the scan depends on how the person is named, and may end at a time
+select o.id, coalesce(x.masked_key, x.idempotency_key), x.recipient, x.recipient_key, coalesce(x.user_id, '')
+  from "notifyq".notification_outcomes o, {jobs} and o.id = any(array[x.id])
+ order by {order}
+ limit $5
+   for update of x for update of o skip locked;
 
 -- name: store.lockGroupSQL
 insert into "notifyq".groups (tenant, name) values ($1, $2) on conflict (tenant, name) do update set changed_at = excluded.changed_at;
@@ -4803,6 +4934,9 @@ select coalesce(current_setting('notifyq.transaction', true), '') = 'open';
 
 -- name: store.mayGrantKeysSQL
 select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regproc;
+
+-- name: store.maySelectSQL
+select has_table_privilege($1::text, 'select');
 
 -- name: store.mergedSQL
 select set_config('enable_nestloop', 'off', true), set_config('enable_mergejoin', 'on', true);
@@ -6685,6 +6819,9 @@ returning w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enable
 select r.tenant, r.provider, r.since from "notifyq".report_rejections r
  where ($1::text is null or r.tenant = $1) and not r.last_at < statement_timestamp() - interval '24 hours' order by r.tenant, r.provider limit 20;
 
+-- name: store.releaseCapSavepointSQL
+release savepoint notifyq_cap;
+
 -- name: store.releaseOrphanedEventsSQL
 with mine as materialized (
     select e.id
@@ -6770,6 +6907,16 @@ delete from "notifyq".quota_reservations r using k where r.tenant = any(array[k.
 
 -- name: store.removeProcessSQL
 delete from "notifyq".processes where id = $1;
+
+-- name: store.removeSuppressionsSQL
+-- builder: each combination of filters has its own conditions
+with gone as (
+    delete from "notifyq".suppressions d
+     where d.id = any(array(select s.id from {source}))
+       and ($1::text is null or d.source = $1) and ($2::timestamptz is null or greatest(d.created_at, d.repeated_at) < $2)
+    returning d.*
+)
+select {result} from gone s;
 
 -- name: store.removeWorkerSQL
 delete from "notifyq".workers where id = $1;
@@ -7537,6 +7684,12 @@ with revoked as (
 )
 select (select count(*) from revoked), exists(select from "notifyq".api_keys k where k.name = $1);
 
+-- name: store.revokePublicKeysSQL
+revoke execute on function "notifyq".change_tenant_key from public;
+
+-- name: store.rollbackSQL
+rollback;
+
 -- name: store.runningPurgesSQL
 select p.tenant from "notifyq".tenant_purges p where p.finished_at is null order by p.started_at limit 10;
 
@@ -7934,6 +8087,15 @@ select c.hash, true from "notifyq".contents c where c.hash = any($1::text[]) for
 -- name: store.shareStripesSQL
 select count(pg_advisory_xact_lock_shared($1::int, k)) from unnest($2::int[]) k;
 
+-- name: store.shiftDaysSQL[0]
+update "notifyq".tenant_usage set day = day + $1::int;
+
+-- name: store.shiftDaysSQL[1]
+update "notifyq".tenant_usage_log set day = day + $1::int;
+
+-- name: store.shiftDaysSQL[2]
+update "notifyq".quota_reservations set day = day + $1::int;
+
 -- name: store.shiftItemsSQL
 with moved as materialized (
     select n.tenant, n.ref, n.key, n.id, (extract(epoch from greatest(n.created_at, statement_timestamp())) * 1e6)::bigint
@@ -7956,6 +8118,10 @@ select format('update %I.%I set %s', n.nspname, c.relname, string_agg(format(
  where n.nspname = $1 and c.relname = any($2::text[]) and c.relname <> 'outcome_minutes'
    and a.atttypid in ('timestamptz'::regtype, 'timestamptz[]'::regtype)
  group by n.nspname, c.relname;
+
+-- name: store.shiftsSQL, results
+-- builder: simulated time shifts every time column in the catalog
+update {table} set {columns} at time zone 'UTC' - $1::interval) at time zone 'UTC'{end};
 
 -- name: store.shortenWaitsSQL
 update "notifyq".notification_queue q set next_attempt_at = w.due
@@ -8128,6 +8294,9 @@ update "notifyq".notification_queue q
 returning q.id, q.claim_token, case when q.expires_at <= mine.now then -1
             when isfinite(q.expires_at) then (extract(epoch from q.expires_at - mine.now) * 1000000)::bigint else 0 end;
 
+-- name: store.statementTimeSQL
+select statement_timestamp();
+
 -- name: store.statementTimeoutSQL
 select set_config('statement_timeout', $1, true);
 
@@ -8153,6 +8322,9 @@ select 2::smallint,
  cross join lateral (
      select count(*) as counted
        from (select from "notifyq".notification_outcomes o where h.rows < $1 and o.status = 2 limit $1) t) c;
+
+-- name: store.stayIdleSQL
+listen notifyq; set idle_session_timeout = 0;
 
 -- name: store.stepRedriveSQL
 with chosen as materialized (
@@ -8261,6 +8433,9 @@ select "notifyq".store_content($1::text, $2::text);
 -- name: store.stripeTimeoutsSQL
 select set_config('lock_timeout', '200ms', true), set_config('statement_timeout', '1s', true), set_config('tcp_keepalives_idle', '5', true), set_config('tcp_keepalives_interval', '2', true),
        set_config('tcp_keepalives_count', '3', true);
+
+-- name: store.sumAdvancesSQL
+select coalesce(sum(micros), 0)::bigint from "notifyq".notifyqtest_advances;
 
 -- name: store.summarizeHoldsSQL
 insert into "notifyq".channel_states as c (channel, doubted_at, probe_at)
@@ -8630,6 +8805,13 @@ with job as materialized (
 )
 select id from job where (channel, priority, tenant) not in (select * from blocked) order by id;
 
+-- name: store.undoCapSavepointSQL
+rollback to savepoint notifyq_cap;
+
+-- name: store.unerasedSQL
+-- builder: the scan depends on how the person is named, and may end at a time
+select x.id from {jobs} order by {order} limit $4;
+
 -- name: store.unexpiredSuppressionsSQL
 select s.id from unnest($1::uuid[]) x (id) join "notifyq".suppressions s on s.id = any(array[x.id])
  where coalesce(s.expires_at, 'infinity') > statement_timestamp();
@@ -8637,6 +8819,9 @@ select s.id from unnest($1::uuid[]) x (id) join "notifyq".suppressions s on s.id
 -- name: store.unhashedSQL
 select set_config('enable_nestloop', 'on', true), set_config('enable_hashjoin', 'off', true),
        set_config('enable_indexscan', 'on', true);
+
+-- name: store.unlistenSQL
+unlisten notifyq; unlisten notifyq_events;
 
 -- name: store.unreadableEndpointsSQL
 with waiting as materialized (
@@ -8811,6 +8996,9 @@ select set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan'
 -- name: store.writeProcessSQL
 insert into "notifyq".processes (id, role, name, settings) values ($1::uuid, $2::text, $3::text, $4::text::jsonb)
 on conflict (id) do update set seen_at = excluded.seen_at;
+
+-- name: store.writeWALSQL
+select pg_logical_emit_message(true, 'notifyq', '');
 
 -- name: store.writeWorkerSQL
 insert into "notifyq".workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings)
@@ -9186,6 +9374,9 @@ select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 -- name: users.lockForErasureSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 for update;
 
+-- name: users.lockNameSQL
+select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text;
+
 -- name: users.lockUserSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing for key share;
 
@@ -9234,6 +9425,9 @@ select j.id, j.fallback_for is not null
 -- name: users.oneUserSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id = $2;
 
+-- name: users.probeSavepointSQL
+savepoint notifyq_marks;
+
 -- name: users.pruneNoticesSQL
 with old as materialized (
     select n.tenant, n.ref, n.key,
@@ -9270,6 +9464,9 @@ select $1::text, $2::text, $3::bytea, x.key, x.group_name, x.ref::uuid, x.id::uu
        x (key, group_name, ref, id, created_at, due_at, content, scheduled, hash, channels, expires_at)
 on conflict (tenant, ref, key) do nothing
 returning ref;
+
+-- name: users.releaseProbeSavepointSQL
+release savepoint notifyq_marks;
 
 -- name: users.releaseTokenSQL
 update "notifyq".user_contacts c set removed_at = statement_timestamp(), subscription = null where c.canonical = $3 and c.tenant || '' = $1 and c.device::int = 1
@@ -9541,6 +9738,9 @@ returning true;
 
 -- name: users.turnChannelOnSQL
 delete from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.');
+
+-- name: users.undoProbeSavepointSQL
+rollback to savepoint notifyq_marks;
 
 -- name: users.ungroupedSQL
 select true from "notifyq".user_notices n where n.tenant = $1 and n.content is not null and n.group_name is null limit 1;

@@ -82,7 +82,7 @@ func (s *Store) text(st statement) string {
 	return *text
 }
 
-// expand renders a statement whose parts depend on the call.
+// expand renders a statement that is not registered. If its parts depend on the call, list it in the tests' builders.
 func (s *Store) expand(sql string, parts ...string) string {
 	text := strings.NewReplacer(parts...).Replace(sql)
 	if s.citusTexts.Load() != nil {

@@ -406,6 +406,8 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 	return `(select * from (select * from @suppressions s where true` + keys.String() + `) s where ` + unexpiredSQL + others.String() + `) s`, args, nil
 }
 
+const listSuppressionsSQL = selectSuppressionsSQL + `(s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3`
+
 // ListSuppressions returns up to limit entries, including users' opt-outs, newest first. before is the CreatedAt and ID of the
 // previous page's last entry, or zero.
 func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f SuppressionFilter, before Cursor, limit int) (page []Suppression, err error) {
@@ -416,8 +418,7 @@ func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f Supp
 	if err != nil {
 		return nil, err
 	}
-	sql := s.expand(selectSuppressionsSQL+`(s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3`,
-		"@suppressions s", source)
+	sql := s.expand(listSuppressionsSQL, "@suppressions s", source)
 	err = poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectSuppressions(&page)) })
 	if err != nil {
 		return nil, err

@@ -354,7 +354,7 @@ func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
 		})
 	}
 	s.queueQuotas(b, state, false)
-	b.Queue(`select statement_timestamp()`).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&state.Now}) })
+	b.Queue(statementTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&state.Now}) })
 }
 
 // ReadTenantState fills in state without taking locks.
@@ -470,7 +470,7 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 	for _, p := range c.Promote {
 		b.Queue(s.sql(promoteSQL), uuids(p.Jobs), optionalTime(p.To))
 	}
-	b.Queue(`commit`)
+	b.Queue(commitSQL)
 	return b
 }
 

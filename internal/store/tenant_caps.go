@@ -106,6 +106,12 @@ func (s *Store) capRooms(ctx context.Context, tx Querier, name Cap, tenants []st
 	return rooms, nil
 }
 
+const (
+	capSavepointSQL        = `savepoint notifyq_cap`
+	undoCapSavepointSQL    = `rollback to ` + capSavepointSQL
+	releaseCapSavepointSQL = `release ` + capSavepointSQL
+)
+
 // WithinCap calls write, and undoes it if it has added to what one of the tenants stores and left it above the cap. A replay or
 // a change of an existing item therefore always passes. It refuses tenants that are being purged. The transaction
 // stays usable after a *CapError or ErrTenantPurging.
@@ -120,7 +126,7 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 	if len(before) == 0 {
 		return write()
 	}
-	if _, err := tx.Exec(ctx, `savepoint notifyq_cap`); err != nil {
+	if _, err := tx.Exec(ctx, capSavepointSQL); err != nil {
 		return err
 	}
 	if err := write(); err != nil {
@@ -137,11 +143,11 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 		}
 	}
 	if refusal != nil {
-		if _, err := tx.Exec(ctx, `rollback to savepoint notifyq_cap`); err != nil {
+		if _, err := tx.Exec(ctx, undoCapSavepointSQL); err != nil {
 			return err
 		}
 	}
-	_, err = tx.Exec(ctx, `release savepoint notifyq_cap`)
+	_, err = tx.Exec(ctx, releaseCapSavepointSQL)
 	return cmp.Or(err, refusal)
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -59,6 +60,11 @@ func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, c KeyChange) (k
 const mayGrantKeysSQL = `
 select exists (select from pg_roles r where r.rolname::text = $2::text), pg_has_role(p.proowner, 'usage') from pg_proc p where p.oid = $1::text::regproc`
 
+const (
+	revokePublicKeysSQL = `revoke execute on function @change_tenant_key from public`
+	grantKeysSQL        = `grant execute on function @change_tenant_key to {role}`
+)
+
 // Grant lets a role call change_tenant_key(), and takes that right from PUBLIC. It returns false if the role does not exist,
 // and ErrKeysNotGranted if the pool's role does not own the function.
 func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (found bool, err error) {
@@ -70,8 +76,8 @@ func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (f
 		return true, ErrKeysNotGranted
 	}
 	return true, pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue("revoke execute on function " + s.function + " from public")
-		b.Queue("grant execute on function " + s.function + " to " + schema.Quote(role))
+		b.Queue(s.revokePublic)
+		b.Queue(strings.Replace(s.grant, "{role}", schema.Quote(role), 1))
 	})
 }
 
@@ -114,7 +120,7 @@ func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string,
 	}
 	_, result, err := s.ChangeTenantKey(ctx, tx, KeyChange{Action: revokeAllKeys, Key: APIKey{Tenant: tenant}, By: by})
 	if err == nil && s.citusTexts.Load() != nil {
-		_, err = tx.Exec(ctx, `commit and chain`)
+		_, err = tx.Exec(ctx, commitAndChainSQL)
 	}
 	return result != KeyMissing, 0, err
 }

@@ -191,7 +191,7 @@ var changedTenantLimitsSQL = register(`select ` + tenantLimitColumnsSQL + ` from
 // ChangedTenantLimits returns the limits that were set or cleared since a time, and the database's current time.
 func (s *Store) ChangedTenantLimits(ctx context.Context, pool *pgxpool.Pool, since time.Time) (changed []TenantLimits, now time.Time, err error) {
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(`select statement_timestamp()`).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&now}) })
+		b.Queue(statementTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&now}) })
 		b.Queue(s.sql(changedTenantLimitsSQL), lowAt(Cursor{At: since})).Query(func(rows pgx.Rows) (err error) {
 			changed, err = pgx.CollectRows(rows, scanTenantLimits)
 			return err

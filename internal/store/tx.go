@@ -28,6 +28,17 @@ const (
 	beginReadSQL = `begin isolation level read committed, read only`
 )
 
+const (
+	commitSQL         = `commit`
+	commitAndChainSQL = `commit and chain`
+	rollbackSQL       = `rollback`
+)
+
+const (
+	clockTimeSQL     = `select clock_timestamp()`
+	statementTimeSQL = `select statement_timestamp()`
+)
+
 // An acknowledged commit must survive a crash, so synchronous_commit = off is overridden to wait for the disk. Other
 // values are at least as strong and are kept. The setting is read at commit, so it can be set at any earlier point.
 const durableSQL = `set_config('synchronous_commit', case current_setting('synchronous_commit') when 'off' then 'local'
@@ -41,6 +52,11 @@ const committingSQL = `set_config('statement_timeout', '0', true), set_config('c
 // been cancelled. A later commit that writes WAL proves that it has. durabilityWriteSQL writes WAL without changing or locking
 // anything.
 const durabilityWriteSQL = `pg_logical_emit_message(true, 'notifyq', '')`
+
+const (
+	writeWALSQL     = `select ` + durabilityWriteSQL
+	beforeCommitSQL = `select ` + committingSQL + `, ` + durabilityWriteSQL
+)
 
 // forcePlansSQL fixes the query plans. The planner assumes ten rows for an array parameter, and an empty queue if it was last
 // analyzed after a drain. Without it, a batch of 2,000 hashed the whole table, and a burst after a vacuum scanned the
@@ -68,6 +84,7 @@ const (
        current_setting('enable_hashjoin'), current_setting('enable_mergejoin'), current_setting('jit'), current_setting('enable_sort'),
        current_setting('enable_incremental_sort'), current_setting('plan_cache_mode'), current_setting('datestyle'),
        current_setting('bytea_output'), current_setting('array_nulls'), current_setting('notifyq.kept', true)), true)`
+	forceSettingsSQL   = `select ` + saveAndForceSettingsSQL
 	restoreSettingsSQL = `
 select num_nonnulls(set_config('enable_seqscan', k[1], true), set_config('enable_bitmapscan', k[2], true),
        set_config('enable_hashjoin', k[3], true), set_config('enable_mergejoin', k[4], true), set_config('jit', k[5], true),
@@ -165,7 +182,7 @@ func runPipeline(ctx context.Context, conn *pgx.Conn, begin string, first prelud
 	b := &pgx.Batch{}
 	open(b, conn, begin, first)
 	fill(b)
-	b.Queue(`commit`)
+	b.Queue(commitSQL)
 	if err := conn.SendBatch(ctx, b).Close(); err != nil {
 		return rollBack(ctx, conn, err)
 	}
@@ -202,7 +219,7 @@ func runTx(ctx context.Context, conn *pgx.Conn, do func(q Querier) error) error 
 	if err := do(tx); err != nil {
 		return err
 	}
-	if _, err := tx.Exec(ctx, `select `+committingSQL+`, `+durabilityWriteSQL); err != nil {
+	if _, err := tx.Exec(ctx, beforeCommitSQL); err != nil {
 		return err
 	}
 	return tx.Commit(ctx)
@@ -328,7 +345,7 @@ func queryWithForcedPlan(ctx context.Context, q Querier, sql string, args []any,
 		return err
 	}
 	b := &pgx.Batch{}
-	b.Queue(`select ` + saveAndForceSettingsSQL)
+	b.Queue(forceSettingsSQL)
 	b.Queue(sql, args...).Query(collect)
 	b.Queue(restoreSettingsSQL)
 	return tx.SendBatch(ctx, b).Close()
@@ -350,7 +367,7 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 	// If ctx ended during this statement, it would be unknown whether there is anything to restore.
 	forcing, stop := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer stop()
-	if _, err := q.Exec(forcing, `select `+saveAndForceSettingsSQL); err != nil {
+	if _, err := q.Exec(forcing, forceSettingsSQL); err != nil {
 		return err
 	}
 	err := query(ctx, q, sql, args, collect)

@@ -87,8 +87,8 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(
 	u.savepoint = ""
 	err := u.run(ctx, beginSQL, lock, do)
 	if err == nil {
-		u.Defer(`select `+committingSQL+`, `+durabilityWriteSQL, nil, nil)
-		err = u.query(ctx, `commit`, nil, nil)
+		u.Defer(beforeCommitSQL, nil, nil)
+		err = u.query(ctx, commitSQL, nil, nil)
 	}
 	if err != nil {
 		return rollBack(ctx, conn, err)

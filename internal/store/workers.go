@@ -85,14 +85,16 @@ var keepAliveSQL = []string{
 // errLocksNotVisible occurs on Citus, where readers see only the locks on the node that stores the schema.
 var errLocksNotVisible = errors.New("sessions and tables are on different servers")
 
+const holdLockSQL = `select pg_catalog.pg_advisory_lock_shared($1), set_config('notifyq.worker', $1::bigint::text, false)
+ where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null`
+
 // HoldLock takes the session-level lock that proves a worker is running. The lock is shared, so a stale session does
 // not block a new one.
 func HoldLock(ctx context.Context, conn *pgx.Conn, key int64) error {
 	for _, sql := range keepAliveSQL {
 		_, _ = conn.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 	}
-	done, err := conn.Exec(ctx, `select pg_catalog.pg_advisory_lock_shared($1), set_config('notifyq.worker', $1::bigint::text, false)
- where pg_catalog.to_regclass('pg_catalog.pg_dist_node') is null`, key)
+	done, err := conn.Exec(ctx, holdLockSQL, key)
 	if err == nil && done.RowsAffected() == 0 {
 		return errLocksNotVisible
 	}

@@ -139,6 +139,8 @@ func Check(ctx context.Context, db Querier, name string) (version int, err error
 	return version, checkObjects(ctx, db, name)
 }
 
+const versionSQL = `select coalesce(max(version), 0) from @` + VersionTable
+
 // Installed returns the schema version. It returns an *Error if the role cannot read the version, or if the encoding is
 // not UTF-8.
 func Installed(ctx context.Context, db Querier, name string) (version int, err error) {
@@ -166,7 +168,7 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 		return 0, &Error{Problem: RightMissing, Schema: name, Role: p.role, Right: "SELECT", Object: VersionTable}
 	}
 	// The table is empty only after a manual change; tern then starts from 0.
-	sql := fmt.Sprintf("select coalesce(max(version), 0) from %s.%s", Quote(name), VersionTable)
+	sql := strings.Replace(versionSQL, "@", Quote(name)+".", 1)
 	if err := db.QueryRow(ctx, sql).Scan(&version); err != nil {
 		return 0, fmt.Errorf("read the schema's version: %w", err)
 	}
