@@ -5,14 +5,8 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
-	"go/ast"
-	"go/constant"
-	"go/parser"
-	"go/token"
-	"go/types"
 	"io"
 	"maps"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -185,46 +179,14 @@ func TestSystemNotifyIsAtomicAcrossBatches(t *testing.T) {
 	require.Len(t, acme.notify(news("a", ids[1:]...)).Jobs, 1998)
 }
 
-// statements returns the package's constants that are SQL statements, so that a new one cannot be forgotten.
-func statements(t *testing.T) map[string]string {
-	paths, err := filepath.Glob("*.go")
-	require.NoError(t, err)
-	set, all := token.NewFileSet(), map[string]string{}
-	var files []*ast.File
-	for _, path := range paths {
-		if !strings.HasSuffix(path, "_test.go") {
-			file, err := parser.ParseFile(set, path, nil, 0)
-			require.NoError(t, err)
-			files = append(files, file)
-		}
-	}
-	shared, err := parser.ParseFile(set, "../internal/store/notices.go", nil, 0) // the only constants that statements import
-	require.NoError(t, err)
-	cfg := types.Config{Error: func(error) {}, IgnoreFuncBodies: true}
-	imported, _ := cfg.Check("github.com/notifyq/notifyq/internal/store", set, []*ast.File{shared}, nil)
-	cfg.Importer = onlyPackage{imported}
-	pkg, _ := cfg.Check("users", set, files, nil)
-	for _, name := range pkg.Scope().Names() {
-		if c, ok := pkg.Scope().Lookup(name).(*types.Const); ok && c.Val().Kind() == constant.String {
-			if text := constant.StringVal(c.Val()); regexp.MustCompile(`^\s*(select|with|insert|update|delete)\s`).MatchString(text) {
-				all[name] = text
-			}
-		}
-	}
-	maps.DeleteFunc(all, func(_, text string) bool { return strings.Count(text, "(") != strings.Count(text, ")") }) // a fragment
+// statements returns the package's statements that have a plan, so that a new one cannot be forgotten.
+func statements(t *testing.T, schema string) map[string]string {
+	planned := regexp.MustCompile(`^(select|with|insert|update|delete)\s`)
+	all := dbtest.Statements(t, schema)
+	maps.DeleteFunc(all, func(name, text string) bool { return !strings.HasPrefix(name, "users.") || !planned.MatchString(text) })
 	require.Greater(t, len(all), 25)
-	require.Contains(t, all, "summariesSQL")
+	require.Contains(t, all, "users.summariesSQL")
 	return all
-}
-
-// onlyPackage imports one package.
-type onlyPackage struct{ *types.Package }
-
-func (p onlyPackage) Import(path string) (*types.Package, error) {
-	if path != p.Path() {
-		return nil, io.EOF
-	}
-	return p.Package, nil
 }
 
 // A session keeps the plan that it chose while a table was small, so each scan must name an index's first columns.
@@ -250,7 +212,7 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 		return nil
 	})
 	require.NoError(t, err)
-	role, all := restricted(t, a.db), statements(t)
+	role, all := restricted(t, a.db), statements(t, a.db.Schema)
 	for _, analyzed := range []bool{false, true} {
 		for _, table := range []string{"users", "user_contacts", "user_preferences", "user_notices", "notifications", "suppressions"} {
 			if analyzed {
@@ -263,7 +225,6 @@ select c.relname, array(select a.attname from pg_attribute a where a.attrelid = 
 			require.NoError(t, err)
 			conn := q.(pgx.Tx).Conn()
 			for name, text := range all {
-				text = strings.ReplaceAll(text, "@", a.db.Schema+".")
 				described, err := conn.PgConn().Prepare(ctx, "", text, nil)
 				require.NoError(t, err, name)
 				plan, err := dbtest.Explain(ctx, conn, text, make([]any, len(described.ParamOIDs))...)

@@ -26,7 +26,8 @@ type DB struct {
 }
 
 // New returns an empty, migrated schema that the test may use and alter freely. Its invariants are checked when the
-// test ends. Schemas share a database only if they were created with the same t, or on Citus.
+// test ends, and so are the statements that the product sent through Pool; see [CheckStatements].
+// Schemas share a database only if they were created with the same t, or on Citus.
 func New(t testing.TB) *DB {
 	t.Helper()
 	skipIfExcluded(t)
@@ -55,7 +56,8 @@ func New(t testing.TB) *DB {
 
 func newDB(t testing.TB, url, schema string, admin *pgxpool.Pool) *DB {
 	t.Helper()
-	pool, err := connect(t.Context(), url)
+	tracer := CheckStatements(t)
+	pool, err := connect(t.Context(), url, func(cfg *pgxpool.Config) { cfg.ConnConfig.Tracer = tracer })
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}

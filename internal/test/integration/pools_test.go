@@ -26,6 +26,7 @@ func openPool(t testing.TB, url string, edit ...func(cfg *pgxpool.Config)) *pgxp
 	cfg, err := pgxpool.ParseConfig(url)
 	require.NoError(t, err)
 	cfg.MaxConns = 10
+	cfg.ConnConfig.Tracer = dbtest.CheckStatements(t)
 	for _, e := range edit {
 		e(cfg)
 	}

@@ -39,6 +39,7 @@ func (r *replicated) replicaPool(edit func(cfg *pgxpool.Config)) *pgxpool.Pool {
 	r.t.Helper()
 	cfg, err := pgxpool.ParseConfig(r.standby.URL())
 	require.NoError(r.t, err)
+	cfg.ConnConfig.Tracer = dbtest.CheckStatements(r.t)
 	if edit != nil {
 		edit(cfg)
 	}
