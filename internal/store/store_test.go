@@ -62,6 +62,7 @@ func TestEveryNameInAStatementIsKnown(t *testing.T) {
 	t.Parallel()
 	s := New("notifyq", Guards{Cancel: []int16{StatusPending}, Redrive: []int16{StatusFailed, StatusDeadLettered}})
 	for name, sql := range textsOf(s) {
+		sql = strings.ReplaceAll(sql, `'{}'`, "") // an empty array
 		require.False(t, strings.ContainsAny(sql, "{}@"), "%s: %s", name, sql)
 	}
 }
