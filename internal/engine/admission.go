@@ -253,7 +253,7 @@ func (s *starter) removeDeferred(j *Job, canStart bool, due time.Time, deferred 
 // removeWaiting removes a waiting job that was deferred or, if err is not nil, may have been.
 func (s *starter) removeWaiting(j *Job, err error) {
 	switch {
-	case !s.e.jobs.withdraw(j):
+	case !s.e.jobs.takeIfWaiting(j):
 		// The job is queued in the starter, or was removed from its channel and is being recorded.
 		if popped := s.e.jobs.pick(func(o *Job) bool { return o == j && o.state == starting }); len(popped) > 0 {
 			s.deferred[j] = err
@@ -270,7 +270,7 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 	if canStart {
 		s.tenants.refund(j)
 		s.e.jobs.finishStarting(j)
-	} else if !s.e.jobs.withdraw(j) {
+	} else if !s.e.jobs.takeIfWaiting(j) {
 		return // it has taken a slot meanwhile and will be checked again
 	}
 	if a.Drop {

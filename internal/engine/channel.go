@@ -51,7 +51,7 @@ type channelState struct {
 
 	prefetch        prefetchSize
 	deliveries      rateCounter
-	stops           rateCounter // by the pre-send checks
+	stops           rateCounter // jobs that the pre-send checks stopped
 	latency         callLatency
 	sendRate        rateLimiter
 	providers       []*provider
@@ -72,13 +72,13 @@ type priorityState struct {
 	credit      float64 // starts owed to lower priorities; see Config.LowShare
 	demand      peak    // slots wanted by jobs that are not slow
 
-	more       bool // the queue may have due jobs
+	moreDue    bool // the queue may have due jobs
 	filled     bool // the last claim reached its limit
-	skipped    int  // like partition.skipped
+	unusable   int  // like partition.unusable
 	cursor     store.Cursor
 	cursorAt   time.Time // by the database's clock
 	lowerBound lowerBound
-	partitions partitions
+	partitions partitionSet
 	hooks      hookState
 
 	newest     []store.Range // see findNewest
@@ -119,7 +119,7 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 	}
 	ch.addProviders(cfg)
 	for p := low; p <= high; p++ {
-		ch.priorities[p] = priorityState{byPartition: make(map[store.Partition]*partitionQueue), more: true}
+		ch.priorities[p] = priorityState{byPartition: make(map[store.Partition]*partitionQueue), moreDue: true}
 	}
 	return ch
 }
@@ -131,7 +131,8 @@ func (ch *channelState) stuck() bool { return ch.abandoned >= 4*ch.share.maxRunn
 // wake notes that any priority may have new due jobs.
 func (ch *channelState) wake() {
 	for p := low; p <= high; p++ {
-		ch.priorities[p].more, ch.priorities[p].partitions.stale = true, true
+		ch.priorities[p].moreDue = true
+		ch.priorities[p].partitions.stale = true
 	}
 }
 
@@ -140,7 +141,7 @@ func (ch *channelState) mayHaveDue() bool {
 	return ch.priorities[low].mayHaveDue() || ch.priorities[normal].mayHaveDue() || ch.priorities[high].mayHaveDue()
 }
 
-func (ps *priorityState) mayHaveDue() bool { return ps.more || ps.partitions.len() > 0 }
+func (ps *priorityState) mayHaveDue() bool { return ps.moreDue || ps.partitions.len() > 0 }
 
 func (ch *channelState) attach(j *Job) {
 	load := ch.tenants[j.Tenant]

@@ -9,7 +9,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// breakerUpdate is the breaker's verdict on a call, with the circuits that changed and the waiting jobs to release.
+// breakerUpdate is the breaker's assessment of a call, with the circuits that changed and the waiting jobs to release.
 type breakerUpdate struct {
 	breaker.Verdict
 	events  []breaker.Event

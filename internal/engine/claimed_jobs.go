@@ -19,7 +19,7 @@ import (
 // of claimedJobs take mu themselves if they need it.
 //
 // The same lock guards the types that are reachable only through claimedJobs: its parts below, channelState, priorityState,
-// partitions, provider and whatever they contain. All their methods need it, so their names have no suffix. Only atomic
+// partitionSet, provider and whatever they contain. All their methods need it, so their names have no suffix. Only atomic
 // fields, fields that never change and fields that only the claimer uses are accessed without it.
 type claimedJobs struct {
 	mu             sync.Mutex
@@ -175,8 +175,8 @@ func (cj *claimedJobs) finishStarting(j *Job) {
 	cj.mu.Unlock()
 }
 
-// withdraw takes a waiting job out of its channel; it returns false if it has been started meanwhile.
-func (cj *claimedJobs) withdraw(j *Job) bool {
+// takeIfWaiting takes a job out of its channel. It returns false if it has been started meanwhile.
+func (cj *claimedJobs) takeIfWaiting(j *Job) bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	if j.state != waiting {

@@ -170,7 +170,7 @@ func (c *claimer) round(ctx context.Context) time.Time {
 
 func (c *claimer) step(ctx context.Context, tick bool) error {
 	for _, s := range c.e.jobs.partitionScansDue(time.Now()) {
-		if err := c.partitionScan(ctx, s); err != nil {
+		if err := c.scanPartitions(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -189,12 +189,12 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		}
 	}
 	now := time.Now()
-	full := c.fullScan.Due(now, c.short)
-	plans := c.e.jobs.plan(now, full)
+	fullScan := c.fullScan.Due(now, c.short)
+	plans := c.e.jobs.plan(now, fullScan)
 	if len(plans) == 0 {
 		return nil
 	}
-	jobs, lock, err := c.claim(ctx, plans, full)
+	jobs, lock, err := c.claim(ctx, plans, fullScan)
 	if err != nil {
 		c.e.jobs.claimFailed(plans)
 		return err
@@ -210,7 +210,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 	c.startHookCalls(ctx)
 	if c.short = !filled; c.short && len(jobs) > 0 {
 		c.arrived, c.claimedAt = len(jobs), now
-	} else if c.short && !full {
+	} else if c.short && !fullScan {
 		c.alarm.Set(c.fullScan.Next())
 	}
 	c.e.releaseSurplus(surplus)
@@ -218,13 +218,14 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 	return nil
 }
 
-func (c *claimer) partitionScan(ctx context.Context, s partitionScan) error {
+func (c *claimer) scanPartitions(ctx context.Context, s partitionScan) error {
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
 	sent := time.Now()
 	found, err := c.queue.ScanPartitions(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.lowerBound, s.from)
 	if err != nil {
-		found = store.PartitionScan{} // claim in order of due time, rather than let a partition scan that always times out stop all claims
+		// Claim in order of due time instead, so that a scan that always times out does not stop all claims.
+		found = store.PartitionScan{}
 	} else if len(found.Partitions) > 0 && c.e.jobs.restricted(s.channel) {
 		c.succeeded() // there may be nothing to claim for a long time
 	}
@@ -251,7 +252,7 @@ func (c *claimer) failed(err error) {
 	c.e.log.Warn("worker.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-func (c *claimer) claim(ctx context.Context, plans []channelPlan, full bool) ([]*Job, store.ClaimLock, error) {
+func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool) ([]*Job, store.ClaimLock, error) {
 	channels := make([]store.Lane, len(plans))
 	for i := range plans {
 		channels[i] = plans[i].Lane
@@ -261,12 +262,12 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, full bool) ([]
 	by := store.Claimant{Worker: c.e.cfg.ID, Token: uuid.New(), Lease: c.e.cfg.Lease}
 	sent := time.Now()
 	rows, lock, err := c.claimWithLock(ctx, by, channels)
-	c.fullScan.Record(sent.Add(lock.Waited), full, err)
+	c.fullScan.Record(sent.Add(lock.Waited), fullScan, err)
 	if err != nil {
 		c.e.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
 		return nil, lock, err
 	}
-	c.noteScan(full, time.Since(sent)-lock.Waited, len(rows))
+	c.noteScan(fullScan, time.Since(sent)-lock.Waited, len(rows))
 	c.e.counts.claimed.Add(int64(len(rows)))
 	jobs := newJobs(rows, by, sent)
 	if !lock.At.IsZero() {

@@ -23,8 +23,8 @@
 // Claiming:
 //
 //	claimer.go       the loop that claims due jobs
-//	partitions.go         which partitions (a tenant's jobs in one subqueue) have due jobs
-//	lower_bounds.go        where claims start while an old snapshot keeps dead index entries
+//	partitions.go    which partitions (a tenant's jobs in one subqueue) have due jobs
+//	lower_bounds.go  where claims start while an old snapshot keeps dead index entries
 //	prefetch.go      how many jobs a channel may hold, and which to release
 //	plan.go          how one claim is divided among priorities, tenants and partitions
 //	handoff.go       jobs that a client in this process inserts as already claimed
@@ -80,8 +80,8 @@
 // # Partitions
 //
 // A partition is the jobs that share a tenant, a channel, a priority and a value of the column subqueue. That value is
-// usually empty. The index notification_queue_flow lets a claim read one partition directly, so it never reads a paused
-// tenant's backlog. With a single partition and no restriction, claims use the cheaper index of due jobs instead.
+// usually empty. The partition index, notification_queue_flow, lets a claim read one partition directly, so it never reads
+// a paused tenant's backlog. With a single partition and no restriction, claims use the cheaper index of due jobs instead.
 //
 // The partition index includes the jobs without a tenant. Otherwise, a claim could find them only by scanning the
 // tenants' backlogs.
@@ -111,7 +111,7 @@
 // A channel has a circuit breaker and a rate for each provider (internal/engine/routing.go). A job's provider is part of
 // its subqueue, so the jobs that wait for one provider are a partition. Jobs of one partition can share a batch call.
 //
-// Before a call, the starter ties the job to its provider in the database. Only a recorded refusal removes that tie.
+// Before a call, the starter pins the job to its provider in the database. Only a recorded refusal removes the pin.
 // After a crash or an unknown outcome, the job therefore cannot go to a second provider.
 //
 // One provider can ask a job to wait while the job tries the others. That wait is kept only in the worker's memory,

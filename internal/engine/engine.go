@@ -63,7 +63,7 @@ type Config struct {
 	Decide       RetryPolicy
 	// Evidence, which may be nil, looks up the delivery reports of jobs whose outcome is unknown.
 	Evidence func(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]store.Evidence, error)
-	// Checks and Prepare, which may be nil, make up the pre-send checks.
+	// Checks are the pre-send checks, and Prepare renders or changes a payload. Both may be nil.
 	Checks  presend.Checks
 	Prepare func(ctx context.Context, job *Job) Prepared
 	// NeedsPrepare, if set, selects the jobs for Prepare. It must not block.
@@ -253,7 +253,7 @@ func (e *Engine) awaitRunning(deadline time.Time) []uuid.UUID {
 	}
 	var stuck []uuid.UUID
 	for _, j := range e.jobs.runningJobs() {
-		if j.settle() {
+		if j.tryConclude() {
 			stuck = append(stuck, j.ID)
 			e.jobs.dropRunning(j)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// idleJobs has two slots and room for ten jobs for channels A and B, and has found nothing due.
+// idleJobs has two slots and capacity for ten jobs for channels A and B, and has found nothing due.
 func idleJobs() *claimedJobs {
 	cj := newTestJobs(2, 10, ChannelConfig{Channel: "A"}, ChannelConfig{Channel: "B"})
 	cj.addClaimed(cj.plan(time.Now(), true), nil, store.ClaimLock{}, time.Now())
@@ -21,7 +21,7 @@ func TestHandoffIsReservedOnlyIfNoJobIsAhead(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(cj *claimedJobs, ch *channelState){
 		"there may be due jobs": func(_ *claimedJobs, ch *channelState) { ch.wake() },
-		"a claim may fill the room": func(cj *claimedJobs, ch *channelState) {
+		"a claim may use all capacity": func(cj *claimedJobs, ch *channelState) {
 			ch.wake()
 			require.Equal(t, 10-cj.byChannel["B"].share.minClaimed, cj.plan(time.Now(), true)[0].Limit)
 		},
@@ -107,17 +107,17 @@ func TestReservedSlotsCountAgainstCapacity(t *testing.T) {
 func TestDrainWaitsForLastHandoff(t *testing.T) {
 	t.Parallel()
 	cj := idleJobs()
-	capacity := map[string]int{"A": 1}
-	require.NotEmpty(t, cj.reserveHandoff(capacity, time.Now()))
-	require.NotEmpty(t, cj.reserveHandoff(capacity, time.Now()))
+	reserved := map[string]int{"A": 1}
+	require.NotEmpty(t, cj.reserveHandoff(reserved, time.Now()))
+	require.NotEmpty(t, cj.reserveHandoff(reserved, time.Now()))
 	cj.drain()
-	cj.endHandoff(nil, capacity, time.Now())
+	cj.endHandoff(nil, reserved, time.Now())
 	select {
 	case <-cj.handoffsDone:
 		t.Fatal("one is left")
 	default:
 	}
-	cj.endHandoff(nil, capacity, time.Now())
+	cj.endHandoff(nil, reserved, time.Now())
 	<-cj.handoffsDone
-	require.Nil(t, cj.reserveHandoff(capacity, time.Now()))
+	require.Nil(t, cj.reserveHandoff(reserved, time.Now()))
 }

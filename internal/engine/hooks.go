@@ -61,8 +61,8 @@ func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time
 }
 
 // allowsHooks also limits the jobs at a slow hook, because they all need capacity when it returns.
-func (a *allowance) allowsHooks(f *partition) bool {
-	need, ch := f.Hooks(), a.channel
+func (a *allowance) allowsHooks(part *partition) bool {
+	need, ch := part.Hooks(), a.channel
 	return ch.hooksReady(need, a.priority, a.now) &&
 		(!need.Has(store.HookResolve) || 2*ch.priorities[a.priority].hooks.unreserved <= min(a.want, ch.share.maxClaimed))
 }
@@ -94,8 +94,8 @@ func (ch *channelState) noteFailure(j *Job, now time.Time) {
 	}
 	if j.resolution != nil && j.resolution.CallFailed {
 		ps.hooks.resolveAt = extend(ps.hooks.resolveAt)
-	} else if f := ps.partitions.byName[j.storedPartition()]; f != nil && f.Hooks() != 0 {
-		f.pausedUntil = extend(f.pausedUntil)
+	} else if part := ps.partitions.byName[j.storedPartition()]; part != nil && part.Hooks() != 0 {
+		part.pausedUntil = extend(part.pausedUntil)
 	}
 }
 

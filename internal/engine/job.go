@@ -61,8 +61,8 @@ type Job struct {
 
 	startedAt time.Time
 	deadline  time.Time
-	longCall  *longCall // nil unless it is running and may exceed its lease
-	settled   atomic.Bool
+	longCall  *longCall   // nil unless it is running and may exceed its lease
+	concluded atomic.Bool // see tryConclude
 	moved     atomic.Bool // its row was written since the claim
 }
 
@@ -111,11 +111,12 @@ func (j *Job) ExpiresAt() (at time.Time) {
 	return at
 }
 
-// storedPartition is the partition that j was claimed from, and partition the one that it belongs in.
+// storedPartition returns the partition that j was claimed from.
 func (j *Job) storedPartition() store.Partition {
 	return store.Partition{Tenant: j.Tenant, Subqueue: j.Subqueue}
 }
 
+// partition returns the partition that j belongs in, which differs if j is to move to another subqueue.
 func (j *Job) partition() store.Partition {
 	return store.Partition{Tenant: j.Tenant, Subqueue: cmp.Or(j.moveTo, j.Subqueue)}
 }
@@ -134,8 +135,8 @@ func (j *Job) location() (l store.RowLocation) {
 	return l
 }
 
-// settle returns true only for the first caller, which decides the outcome: the runner, the watchdog or the drain.
-func (j *Job) settle() bool { return j.settled.CompareAndSwap(false, true) }
+// tryConclude returns true only for the first caller, which decides the outcome: the runner, the watchdog or the drain.
+func (j *Job) tryConclude() bool { return j.concluded.CompareAndSwap(false, true) }
 
 // needsStarterLocked reports whether j needs a database call before it can start.
 func (j *Job) needsStarterLocked(now time.Time) bool {

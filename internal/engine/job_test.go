@@ -20,6 +20,6 @@ func TestAtMostOnceJobIsMarkedBeforeItStarts(t *testing.T) {
 func TestJobIsSettledOnlyOnce(t *testing.T) {
 	t.Parallel()
 	j := jobOf("A", 2)
-	require.True(t, j.settle())
-	require.False(t, j.settle())
+	require.True(t, j.tryConclude())
+	require.False(t, j.tryConclude())
 }

@@ -36,19 +36,19 @@ type lowerBound struct {
 }
 
 // lower makes claims find a job that was released to its old place, and the jobs that were promoted ahead of it.
-func (f *lowerBound) lower(due time.Time) {
+func (b *lowerBound) lower(due time.Time) {
 	due = due.Add(-time.Millisecond)
-	if f.released.IsZero() || due.Before(f.released) {
-		f.released = due
+	if b.released.IsZero() || due.Before(b.released) {
+		b.released = due
 	}
-	if due.Before(f.at) {
-		f.at = due
+	if due.Before(b.at) {
+		b.at = due
 	}
 }
 
 // noteScan requests a search after a claim that used the lower bounds, or was slow from the beginning.
-func (c *claimer) noteScan(full bool, took time.Duration, jobs int) {
-	if c.e.jobs.usesLowerBounds() || full && took >= slowScan+time.Duration(jobs)*claimCost {
+func (c *claimer) noteScan(fullScan bool, took time.Duration, jobs int) {
+	if c.e.jobs.usesLowerBounds() || fullScan && took >= slowScan+time.Duration(jobs)*claimCost {
 		signal(c.e.searchLowerBounds)
 	}
 }
@@ -62,7 +62,7 @@ type lowerBoundSearch struct {
 
 func (e *Engine) lowerBoundTask() maintenance.Task {
 	s := &lowerBoundSearch{jobs: e.jobs, oldestDue: e.oldestDue}
-	return maintenance.Task{Name: "claim floors", Every: time.Hour, Step: s.step, Wake: e.searchLowerBounds}
+	return maintenance.Task{Name: "lower bounds", Every: time.Hour, Step: s.step, Wake: e.searchLowerBounds}
 }
 
 func (e *Engine) oldestDue(ctx context.Context, channels []string) (oldest []store.Oldest, took time.Duration, err error) {
@@ -115,11 +115,11 @@ func (cj *claimedJobs) setLowerBounds(oldest []store.Oldest) (lowered bool) {
 	}
 	cj.hasLowerBounds = true
 	for _, o := range oldest {
-		f := &cj.byChannel[o.Channel].priorities[o.Priority].lowerBound
-		if !f.released.IsZero() && f.released.Before(o.At) {
-			o.At = f.released
+		bound := &cj.byChannel[o.Channel].priorities[o.Priority].lowerBound
+		if !bound.released.IsZero() && bound.released.Before(o.At) {
+			o.At = bound.released
 		}
-		f.at, lowered = o.At, lowered || o.At.Before(f.at)
+		bound.at, lowered = o.At, lowered || o.At.Before(bound.at)
 	}
 	return lowered
 }

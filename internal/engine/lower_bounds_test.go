@@ -20,7 +20,7 @@ func TestLowerBoundsNeverHideAKnownJob(t *testing.T) {
 	ch := cj.byChannel["A"]
 	found := func(at time.Time) []store.Oldest { return []store.Oldest{{Channel: "A", Priority: normal, At: at}} }
 	lowerBound := func() time.Time {
-		p := channelPlan{channel: ch, full: true}
+		p := channelPlan{channel: ch, fullScan: true}
 		p.add(store.Range{Priority: normal})
 		return p.Ranges[0].LowerBound
 	}
@@ -40,7 +40,7 @@ func TestLowerBoundsNeverHideAKnownJob(t *testing.T) {
 	cj.setLowerBounds(found(now))
 	require.Equal(t, now, lowerBound())
 
-	p := channelPlan{Lane: store.Lane{Limit: 10}, channel: ch, full: true}
+	p := channelPlan{Lane: store.Lane{Limit: 10}, channel: ch, fullScan: true}
 	p.add(store.Range{Priority: normal, Limit: 10})
 	p.advance(nil, now.Add(time.Minute), now)
 	require.Equal(t, now, lowerBound(), "the claims of a paused channel find nothing")

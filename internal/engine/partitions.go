@@ -15,7 +15,7 @@ import (
 const (
 	// partitionScanEvery is how often a backlog is searched for new partitions when nothing wakes the worker.
 	partitionScanEvery = 500 * time.Millisecond
-	// Within these gaps, partition scans take one part in partitionScanShare of the time.
+	// Scans take one part in partitionScanShare of the time, as far as these limits on the gap between two allow.
 	minPartitionScanGap = 20 * time.Millisecond
 	maxPartitionScanGap = time.Second
 	partitionScanShare  = 10
@@ -26,9 +26,9 @@ const (
 	skipCost = time.Millisecond
 )
 
-// partitions is the partitions of one channel and priority that are known to have due jobs. They are tracked only while the
+// partitionSet is the partitions of one channel and priority that are known to have due jobs. They are tracked only while the
 // priority has a backlog or its channel a restriction.
-type partitions struct {
+type partitionSet struct {
 	round    list.List // of *tenantPartitions, next to be served first
 	byTenant map[string]*tenantPartitions
 	byName   map[store.Partition]*partition
@@ -58,92 +58,92 @@ type partition struct {
 	tenant *tenantPartitions
 	cursor store.Cursor
 	seen   int // the partition scan that last found it
-	// skipped is how many jobs of the last claim moved to subqueues, if most did. The next claim takes twice as many
-	// extra, to reach the jobs behind them.
-	skipped          int
+	// unusable is how many jobs of the last claim were stopped or moved to subqueues, if most were. The next claim takes
+	// twice as many extra, to reach the jobs behind them.
+	unusable         int
 	pausedUntil      time.Time
 	searched, probed time.Time // Newest at the last search of its end, and at the last probe
 }
 
-func (set *partitions) len() int { return len(set.byName) }
+func (s *partitionSet) len() int { return len(s.byName) }
 
 // tenants yields the tenants in round-robin order.
-func (set *partitions) tenants(yield func(*tenantPartitions) bool) {
-	for e := set.round.Front(); e != nil && yield(e.Value.(*tenantPartitions)); e = e.Next() {
+func (s *partitionSet) tenants(yield func(*tenantPartitions) bool) {
+	for e := s.round.Front(); e != nil && yield(e.Value.(*tenantPartitions)); e = e.Next() {
 	}
 }
 
 // add returns the named partition. A new tenant is next, unless it has already had its turn in this round.
-func (set *partitions) add(name store.Partition) *partition {
-	f := set.byName[name]
-	if f == nil {
-		if set.byName == nil {
-			set.byName, set.byTenant = make(map[store.Partition]*partition), make(map[string]*tenantPartitions)
+func (s *partitionSet) add(name store.Partition) *partition {
+	part := s.byName[name]
+	if part == nil {
+		if s.byName == nil {
+			s.byName, s.byTenant = make(map[store.Partition]*partition), make(map[string]*tenantPartitions)
 		}
-		t := set.byTenant[name.Tenant]
+		t := s.byTenant[name.Tenant]
 		if t == nil {
 			t = &tenantPartitions{name: name.Tenant}
-			t.element, set.byTenant[t.name] = set.round.PushFront(t), t
-			if set.drained[t.name] > set.reached {
-				set.toEnd(t)
+			t.element, s.byTenant[t.name] = s.round.PushFront(t), t
+			if s.drained[t.name] > s.reached {
+				s.toEnd(t)
 			}
 		}
-		f = &partition{DuePartition: store.DuePartition{Partition: name}, traits: breaker.TraitsOfPartition(name), tenant: t}
+		part = &partition{DuePartition: store.DuePartition{Partition: name}, traits: breaker.TraitsOfPartition(name), tenant: t}
 		at := len(t.partitions)
 		if name.Subqueue == "" { // in a large fleet, each worker would otherwise serve the tenant's subqueues first
 			at = 0
 		}
-		set.byName[name], t.partitions = f, slices.Insert(t.partitions, at, f)
+		s.byName[name], t.partitions = part, slices.Insert(t.partitions, at, part)
 	}
-	f.seen = set.scans
-	return f
+	part.seen = s.scans
+	return part
 }
 
-func (set *partitions) remove(f *partition) {
-	t := f.tenant
-	delete(set.byName, f.Partition)
-	if t.partitions = slices.DeleteFunc(t.partitions, func(o *partition) bool { return o == f }); len(t.partitions) == 0 {
-		set.round.Remove(t.element)
-		delete(set.byTenant, t.name)
-		if set.drained == nil || len(set.drained) >= maxPartitions {
-			set.drained = make(map[string]int)
+func (s *partitionSet) remove(part *partition) {
+	t := part.tenant
+	delete(s.byName, part.Partition)
+	if t.partitions = slices.DeleteFunc(t.partitions, func(o *partition) bool { return o == part }); len(t.partitions) == 0 {
+		s.round.Remove(t.element)
+		delete(s.byTenant, t.name)
+		if s.drained == nil || len(s.drained) >= maxPartitions {
+			s.drained = make(map[string]int)
 		}
-		set.drained[t.name] = t.turn
+		s.drained[t.name] = t.turn
 	}
 }
 
 // served moves a partition to the end of its round, and its tenant too if its turn is over.
-func (set *partitions) served(f *partition, jobs int, filled bool) {
-	moveToEnd(f.tenant.partitions, f)
-	if f.tenant.credit -= jobs; f.tenant.credit <= 0 || !filled {
-		set.toEnd(f.tenant)
+func (s *partitionSet) served(part *partition, jobs int, filled bool) {
+	moveToEnd(part.tenant.partitions, part)
+	if part.tenant.credit -= jobs; part.tenant.credit <= 0 || !filled {
+		s.toEnd(part.tenant)
 	}
 }
 
-func (set *partitions) toEnd(t *tenantPartitions) {
-	set.turns++
-	set.reached, t.turn = max(set.reached, t.turn), set.turns
-	set.round.MoveToBack(t.element)
+func (s *partitionSet) toEnd(t *tenantPartitions) {
+	s.turns++
+	s.reached, t.turn = max(s.reached, t.turn), s.turns
+	s.round.MoveToBack(t.element)
 }
 
 // sweep removes the partitions that were last seen before the given partition scan.
-func (set *partitions) sweep(partitionScan int) {
-	for _, f := range set.byName {
-		if f.seen < partitionScan {
-			set.remove(f)
+func (s *partitionSet) sweep(scan int) {
+	for _, part := range s.byName {
+		if part.seen < scan {
+			s.remove(part)
 		}
 	}
 }
 
-// byPartition reports whether a priority is claimed partition by partition. Otherwise it is claimed in order of due time, which is
-// cheaper.
+// byPartition reports whether a priority is claimed partition by partition. Otherwise it is claimed in order of due
+// time, which is cheaper.
 func (ch *channelState) byPartition(priority int) bool {
-	set := &ch.priorities[priority].partitions
-	return set.len() > 1 || (set.len() == 1 && (ch.restricted() || ch.hasLimitedTenant(priority) || set.first().Hooks() != 0))
+	partitions := &ch.priorities[priority].partitions
+	return partitions.len() > 1 || (partitions.len() == 1 && (ch.restricted() || ch.hasLimitedTenant(priority) || partitions.first().Hooks() != 0))
 }
 
-func (set *partitions) first() *partition {
-	return set.round.Front().Value.(*tenantPartitions).partitions[0]
+func (s *partitionSet) first() *partition {
+	return s.round.Front().Value.(*tenantPartitions).partitions[0]
 }
 
 func (ch *channelState) needsPartitionScan(priority int, now time.Time) bool {
@@ -167,48 +167,48 @@ func (cj *claimedJobs) partitionScansDue(now time.Time) (due []partitionScan) {
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
 		for p := high; p >= low && !cj.stalled; p-- {
-			if set := &ch.priorities[p].partitions; ch.needsPartitionScan(p, now) && !now.Before(set.scanAfter) {
-				set.stale = false
-				if set.resumeAt == nil {
-					set.scans++
+			if partitions := &ch.priorities[p].partitions; ch.needsPartitionScan(p, now) && !now.Before(partitions.scanAfter) {
+				partitions.stale = false
+				if partitions.resumeAt == nil {
+					partitions.scans++
 				}
-				due = append(due, partitionScan{ch, p, ch.priorities[p].lowerBound.at, set.resumeAt})
+				due = append(due, partitionScan{ch, p, ch.priorities[p].lowerBound.at, partitions.resumeAt})
 			}
 		}
 	}
 	return due
 }
 
-func (cj *claimedJobs) applyPartitionScan(s partitionScan, found store.PartitionScan, sent, now time.Time) {
+func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.PartitionScan, sent, now time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	ps := &s.channel.priorities[s.priority]
-	set := &ps.partitions
+	ps := &scan.channel.priorities[scan.priority]
+	partitions := &ps.partitions
 	first := int(cj.random() * float64(len(found.Partitions))) // so that workers do not follow each other round
 	for i := range found.Partitions {
-		if due := found.Partitions[(first+i)%len(found.Partitions)]; set.len() < maxPartitions || set.byName[due.Partition] != nil {
-			set.add(due.Partition).Newest = due.Newest
+		if due := found.Partitions[(first+i)%len(found.Partitions)]; partitions.len() < maxPartitions || partitions.byName[due.Partition] != nil {
+			partitions.add(due.Partition).Newest = due.Newest
 		}
 	}
-	if set.resumeAt = found.Next; set.resumeAt == nil {
-		set.sweep(set.scans)
+	if partitions.resumeAt = found.Next; partitions.resumeAt == nil {
+		partitions.sweep(partitions.scans)
 	}
-	if set.len() == 0 && set.resumeAt == nil {
+	if partitions.len() == 0 && partitions.resumeAt == nil {
 		ps.filled, ps.credit = false, 0
 	}
 	// A fast partition needs a slot before its jobs can be claimed and counted as demand.
-	if ch := s.channel; ch.slow > 0 && slices.ContainsFunc(found.Partitions, func(f store.DuePartition) bool {
-		return !ch.partitionTarget(breaker.TraitsOfPartition(f.Partition), f.Partition, s.priority, now).Restricted
+	if ch := scan.channel; ch.slow > 0 && slices.ContainsFunc(found.Partitions, func(due store.DuePartition) bool {
+		return !ch.partitionTarget(breaker.TraitsOfPartition(due.Partition), due.Partition, scan.priority, now).Restricted
 	}) {
 		ps.demand.note(len(ch.slots)-ch.slow+1, now)
 	}
-	took := min(set.took, now.Sub(sent)) // one slow partition scan must not delay the next
-	set.took, set.scannedAt = now.Sub(sent), now
-	set.scanAfter = now.Add(max(min((partitionScanShare-1)*took, maxPartitionScanGap), minPartitionScanGap, took))
+	took := min(partitions.took, now.Sub(sent)) // one slow scan must not delay the next
+	partitions.took, partitions.scannedAt = now.Sub(sent), now
+	partitions.scanAfter = now.Add(max(min((partitionScanShare-1)*took, maxPartitionScanGap), minPartitionScanGap, took))
 }
 
-// noteRestricted starts to track the partitions of jobs that were released or belong in a subqueue, and notes those whose front
-// consists mostly of the latter.
+// noteRestricted starts to track the partitions of jobs that were released or belong in a subqueue. If most of a
+// partition's jobs belong in a subqueue, its next claim is larger.
 func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 	type source struct {
 		store.Partition
@@ -236,12 +236,12 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 		if c.moved+c.released == 0 {
 			continue
 		}
-		f := ch.priorities[from.priority].partitions.add(from.Partition)
+		part := ch.priorities[from.priority].partitions.add(from.Partition)
 		if 2*c.moved > c.all {
-			f.skipped = c.moved
+			part.unusable = c.moved
 		}
 		if min(c.moved, c.released) == c.all && now.Sub(ch.sync.healthyAt) > peakFor && from.priority < high {
-			f.pausedUntil = now.Add(time.Duration(c.moved) * skipCost)
+			part.pausedUntil = now.Add(time.Duration(c.moved) * skipCost)
 		}
 	}
 }
@@ -250,14 +250,14 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 func (ch *channelState) rewind(j *Job) {
 	ps, cursor := &ch.priorities[j.Priority], j.cursor().Before()
 	ps.lowerBound.lower(cursor.At)
-	f := ps.partitions.add(j.partition())
-	if f.cursor.After(cursor) {
-		f.cursor = cursor
+	part := ps.partitions.add(j.partition())
+	if part.cursor.After(cursor) {
+		part.cursor = cursor
 	}
-	if j.newest && !f.searched.Before(cursor.At) {
-		f.searched = cursor.At.Add(-1)
+	if j.newest && !part.searched.Before(cursor.At) {
+		part.searched = cursor.At.Add(-1)
 	}
-	ps.more = true
+	ps.moreDue = true
 	if ps.cursor.After(cursor) {
 		ps.cursor = cursor
 	}
@@ -285,11 +285,11 @@ const (
 // findNewest searches the end of one partition.
 func (c *claimer) findNewest(ctx context.Context, ch *channelState) error {
 	cj := c.e.jobs
-	f, priority := cj.blockedPartition(ch, time.Now())
-	if f == nil {
+	part, priority := cj.blockedPartition(ch, time.Now())
+	if part == nil {
 		return nil
 	}
-	ends := []store.Range{{Priority: int16(priority), Partition: &f.Partition, Limit: probeCandidates}}
+	ends := []store.Range{{Priority: int16(priority), Partition: &part.Partition, Limit: probeCandidates}}
 	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, ch.Channel, ends)
 	if err != nil {
 		return err
@@ -298,8 +298,8 @@ func (c *claimer) findNewest(ctx context.Context, ch *channelState) error {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	ps := &ch.priorities[priority]
-	ps.newest = append(ch.pickNewest(f, candidates, time.Now()), ps.newest...)
-	ps.newest, f.searched = ps.newest[:min(len(ps.newest), maxNewest)], f.Newest
+	ps.newest = append(ch.pickNewest(part, candidates, time.Now()), ps.newest...)
+	ps.newest, part.searched = ps.newest[:min(len(ps.newest), maxNewest)], part.Newest
 	return nil
 }
 
@@ -308,11 +308,11 @@ func newestFirst(x, y store.Candidate) int {
 }
 
 // pickNewest returns the untried jobs that are new since the last search, one of each batch. sorted has the newest first.
-func (ch *channelState) pickNewest(f *partition, sorted []store.Candidate, now time.Time) (picked []store.Range) {
+func (ch *channelState) pickNewest(part *partition, sorted []store.Candidate, now time.Time) (picked []store.Range) {
 	var batch time.Time
 	for _, job := range sorted {
-		target := ch.partitionTarget(breaker.TraitsOf(job.Tenant, job.Recipient), f.Partition, int(job.Priority), now)
-		if job.Tried || target.Open || job.At.Equal(batch) || !job.At.After(f.searched) || (target.Ineffective && now.Before(ch.sync.bypassAt)) {
+		target := ch.partitionTarget(breaker.TraitsOf(job.Tenant, job.Recipient), part.Partition, int(job.Priority), now)
+		if job.Tried || target.Open || job.At.Equal(batch) || !job.At.After(part.searched) || (target.Ineffective && now.Before(ch.sync.bypassAt)) {
 			continue
 		}
 		batch, picked = job.At, append(picked, job.Range())
@@ -332,15 +332,15 @@ func (cj *claimedJobs) blockedPartition(ch *channelState, now time.Time) (best *
 	}
 	for p := high; p >= low && best == nil; p-- {
 		for t := range ch.priorities[p].partitions.tenants {
-			for _, f := range t.partitions {
-				if !f.Newest.After(f.searched) || (best != nil && !f.searched.Before(best.searched)) {
+			for _, part := range t.partitions {
+				if !part.Newest.After(part.searched) || (best != nil && !part.searched.Before(best.searched)) {
 					continue
 				}
-				target := ch.partitionTarget(f.traits, f.Partition, p, now)
-				failing := f.skipped > 0 || target.Ineffective || target.provider.breaker.FailedRecently(t.name, now)
+				target := ch.partitionTarget(part.traits, part.Partition, p, now)
+				failing := part.unusable > 0 || target.Ineffective || target.provider.breaker.FailedRecently(t.name, now)
 				blocked := target.Open || (target.Ineffective && now.Before(ch.sync.bypassAt))
-				if failing && !blocked && ch.hooksReady(f.Hooks(), p, now) && !ch.limits.Held(t.name, ch.Channel, int16(p), now) {
-					best, priority = f, p
+				if failing && !blocked && ch.hooksReady(part.Hooks(), p, now) && !ch.limits.Held(t.name, ch.Channel, int16(p), now) {
+					best, priority = part, p
 				}
 			}
 		}

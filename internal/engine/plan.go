@@ -23,15 +23,15 @@ const (
 // channelPlan is one channel's part of a claim.
 type channelPlan struct {
 	store.Lane
-	channel *channelState
-	full    bool // ignore the cursors, to find jobs that committed late
-	probe   *probe
-	newest  bool // see findNewest
-	serial  bool // see overlaps
+	channel  *channelState
+	fullScan bool // ignore the cursors, to find jobs that committed late
+	probe    *probe
+	newest   bool // see findNewest
+	serial   bool // see overlaps
 }
 
 // plan decides what to claim and reserves capacity for it. Every plan must be passed to addClaimed or claimFailed.
-func (cj *claimedJobs) plan(now time.Time, full bool) (plans []channelPlan) {
+func (cj *claimedJobs) plan(now time.Time, fullScan bool) (plans []channelPlan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	if cj.draining || cj.stalled {
@@ -39,7 +39,7 @@ func (cj *claimedJobs) plan(now time.Time, full bool) (plans []channelPlan) {
 	}
 	cj.fitBatchLocked(now)
 	cj.divideLocked(func(ch *channelState, limit int) int {
-		p := channelPlan{Lane: store.Lane{Channel: ch.Channel}, channel: ch, full: full, serial: ch.restricted() || cj.lowShare > 0}
+		p := channelPlan{Lane: store.Lane{Channel: ch.Channel}, channel: ch, fullScan: fullScan, serial: ch.restricted() || cj.lowShare > 0}
 		cj.planChannelLocked(&p, min(limit, ch.claimLimit(now)), now)
 		if p.Limit == 0 {
 			return 0
@@ -73,7 +73,7 @@ func (cj *claimedJobs) planChannelLocked(p *channelPlan, limit int, now time.Tim
 // planPrioritiesLocked adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those
 // partitions run short, the capacity belongs to that priority's other partitions.
 func (cj *claimedJobs) planPrioritiesLocked(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
-	ch, worthwhile := p.channel, false
+	ch, expectsJobs := p.channel, false
 	for _, priority := range priorities {
 		a, ps := allow(priority), &ch.priorities[priority]
 		forHighSlot := a.capacity <= 0 && priority == high && cj.highSlotIsFreeLocked(a)
@@ -81,12 +81,12 @@ func (cj *claimedJobs) planPrioritiesLocked(p *channelPlan, priorities []int, li
 			a.capacity, a.slow = 1, 0
 		}
 		a.capacity = min(max(a.capacity, 0), limit)
-		if a.capacity > 0 && !worthwhile && p.addNewest(ps) {
+		if a.capacity > 0 && !expectsJobs && p.addNewest(ps) {
 			return
 		}
 		if ch.byPartition(priority) {
 			if p.addPartitions(a, limit, forHighSlot) {
-				worthwhile = true
+				expectsJobs = true
 				break
 			}
 			if a.capacity > 0 && ch.backlog == priority {
@@ -94,13 +94,13 @@ func (cj *claimedJobs) planPrioritiesLocked(p *channelPlan, priorities []int, li
 			}
 		} else if a.capacity > 0 && (!forHighSlot || ps.waiting == 0) {
 			// From here on, a wake-up is newer than what the claim sees.
-			worthwhile, ps.more = worthwhile || ps.mayHaveDue(), false
-			a.capacity = min(a.capacity+2*ps.skipped, limit)
+			expectsJobs, ps.moreDue = expectsJobs || ps.mayHaveDue(), false
+			a.capacity = min(a.capacity+2*ps.unusable, limit)
 			p.add(store.Range{Priority: int16(priority), Low: ps.cursor, LowSince: ps.cursorAt, Limit: a.capacity})
 			p.Limit = max(p.Limit, a.capacity)
 		}
 	}
-	if !worthwhile {
+	if !expectsJobs {
 		p.Ranges, p.Limit = nil, 0
 	}
 }
@@ -140,7 +140,7 @@ func (cj *claimedJobs) planLowShareLocked(p *channelPlan, limit int, now time.Ti
 }
 
 func (p *channelPlan) add(r store.Range) {
-	if p.full {
+	if p.fullScan {
 		r.Low, r.LowSince = store.Cursor{}, time.Time{}
 	}
 	r.LowerBound = p.channel.priorities[r.Priority].lowerBound.at
@@ -161,13 +161,13 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 	a.setQuotas(turns)
 	for _, t := range turns {
 		quota := t.quota
-		for i, f := range t.partitions {
-			target := a.target(f)
-			n := a.take(f.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(t.partitions)-i)))
+		for i, part := range t.partitions {
+			target := a.target(part)
+			n := a.take(part.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(t.partitions)-i)))
 			quota = max(quota-n, 0)
-			if n+f.skipped > 0 {
-				p.add(store.Range{Priority: int16(a.priority), Partition: &f.Partition, Low: f.cursor, Limit: n + 2*f.skipped})
-				added, extra = true, extra+2*f.skipped
+			if n+part.unusable > 0 {
+				p.add(store.Range{Priority: int16(a.priority), Partition: &part.Partition, Low: part.cursor, Limit: n + 2*part.unusable})
+				added, extra = true, extra+2*part.unusable
 			}
 		}
 	}
@@ -189,9 +189,9 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 			continue
 		}
 		next := tenantTurn{weight: ch.limits.Weight(t.name)}
-		for _, f := range t.partitions {
-			if (f.skipped > 0 || (a.capacity > 0 && (!newPartitionsOnly || ps.byPartition[f.Partition] == nil))) && a.allows(f) {
-				next.partitions = append(next.partitions, f)
+		for _, part := range t.partitions {
+			if (part.unusable > 0 || (a.capacity > 0 && (!newPartitionsOnly || ps.byPartition[part.Partition] == nil))) && a.allows(part) {
+				next.partitions = append(next.partitions, part)
 			}
 		}
 		if len(next.partitions) == 0 {
@@ -213,16 +213,16 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 	return turns
 }
 
-func (a *allowance) target(f *partition) providerTarget {
-	return a.channel.partitionTarget(f.traits, f.Partition, a.priority, a.now)
+func (a *allowance) target(part *partition) providerTarget {
+	return a.channel.partitionTarget(part.traits, part.Partition, a.priority, a.now)
 }
 
-func (a *allowance) allows(f *partition) bool {
-	target := a.target(f)
-	if a.now.Before(f.pausedUntil) || (target.Slow && a.slow <= 0) || !a.allowsHooks(f) {
+func (a *allowance) allows(part *partition) bool {
+	target := a.target(part)
+	if a.now.Before(part.pausedUntil) || (target.Slow && a.slow <= 0) || !a.allowsHooks(part) {
 		return false
 	}
-	return !target.Restricted || a.budget(target.provider).Left(f.traits, a.priority) > 0
+	return !target.Restricted || a.budget(target.provider).Left(part.traits, a.priority) > 0
 }
 
 // weighted reports whether the tenants have different weights.
@@ -355,22 +355,22 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 		r := &p.Ranges[i]
 		ps, priority := &ch.priorities[r.Priority], int(r.Priority)
 		if left == 0 { // the statement did not get this far
-			ps.more = true
+			ps.moreDue = true
 			continue
 		}
 		filled := got.jobs >= min(r.Limit, left)
 		left, anyFilled = left-got.jobs, anyFilled || filled
 		startable := filled
 		if r.Partition == nil {
-			ps.advanceWhole(got, filled, p.full, lockedAt)
+			ps.advanceWhole(got, filled, p.fullScan, lockedAt)
 			// A claim that found nothing proves nothing, because the channel may be paused.
-			if p.full && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.LowerBound.IsZero() && r.LowerBound.Equal(ps.lowerBound.at) {
+			if p.fullScan && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.LowerBound.IsZero() && r.LowerBound.Equal(ps.lowerBound.at) {
 				ps.lowerBound.at = lockedAt.Add(-lowerBoundMargin) // the claim has left no job above the lower bound
 			}
 		} else {
-			f := ps.partitions.byName[*r.Partition]
-			startable = filled && !ch.partitionTarget(f.traits, f.Partition, priority, now).Restricted
-			ps.advancePartition(f, got, filled)
+			part := ps.partitions.byName[*r.Partition]
+			startable = filled && !ch.partitionTarget(part.traits, part.Partition, priority, now).Restricted
+			ps.advancePartition(part, got, filled)
 		}
 		if startable {
 			ch.backlog = max(ch.backlog, priority)
@@ -381,9 +381,9 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 	return anyFilled
 }
 
-func (ps *priorityState) advanceWhole(got rangeResult, filled, full bool, lockedAt time.Time) {
-	ps.partitions.stale, ps.skipped = ps.partitions.stale || (filled && !ps.filled), 0
-	ps.filled, ps.more = filled, ps.more || filled
+func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lockedAt time.Time) {
+	ps.partitions.stale, ps.unusable = ps.partitions.stale || (filled && !ps.filled), 0
+	ps.filled, ps.moreDue = filled, ps.moreDue || filled
 	if !filled {
 		ps.partitions.sweep(math.MaxInt)
 		ps.newest = nil
@@ -395,18 +395,18 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, full bool, locked
 	case got.jobs == 0: // the channel may be paused
 	case !filled && !lockedAt.IsZero():
 		ps.cursor, ps.cursorAt = store.Cursor{At: lockedAt.Add(-lookBack)}, lockedAt
-	case (filled && full) || got.last.After(ps.cursor): // a full claim that was cut short may leave more before the old cursor
+	case (filled && fullScan) || got.last.After(ps.cursor): // a full scan that was cut short may leave more before the old cursor
 		ps.cursor, ps.cursorAt = got.last, lockedAt
 	}
 }
 
-func (ps *priorityState) advancePartition(f *partition, got rangeResult, filled bool) {
-	f.cursor, f.skipped = got.last, 0
-	ps.partitions.served(f, got.jobs, filled)
+func (ps *priorityState) advancePartition(part *partition, got rangeResult, filled bool) {
+	part.cursor, part.unusable = got.last, 0
+	ps.partitions.served(part, got.jobs, filled)
 	if !filled {
-		ps.partitions.remove(f)
+		ps.partitions.remove(part)
 	}
-	ps.filled, ps.more = ps.partitions.len() > 0, true
+	ps.filled, ps.moreDue = ps.partitions.len() > 0, true
 }
 
 // addChecked adds the jobs that addClaimed held back, and returns the jobs to release.

@@ -61,8 +61,8 @@ func (cj *claimedJobs) fitBatchLocked(now time.Time) {
 	cj.batch = cj.bounds.min
 	for _, ch := range cj.channels {
 		// Calls that hang keep their jobs while throughput falls, and must leave a place for each free slot.
-		lowerBound := ch.batchedJobs() + cj.concurrency - cj.bounds.min
-		ch.prefetch.adjust(max(ch.recentWork(now), lowerBound), now)
+		atLeast := ch.batchedJobs() + cj.concurrency - cj.bounds.min
+		ch.prefetch.adjust(max(ch.recentWork(now), atLeast), now)
 		cj.batch = min(cj.batch+ch.prefetch.jobs, cj.bounds.max)
 	}
 	for _, ch := range cj.channels {
@@ -310,7 +310,8 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 	return surplus
 }
 
-// nextWake returns when a rate next allows a start, or a partition scan or probe is due, and whether the claimer must keep ticking.
+// nextWake returns when a rate next allows a start, or a partition scan or probe is due. It also reports whether the
+// claimer must keep ticking.
 func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 	if at = cj.nextStart(now); !at.IsZero() {
 		signal(cj.rateLimited)

@@ -114,10 +114,10 @@ func (s *starter) withPassed(ctx context.Context, jobs []*Job) []*Job {
 }
 
 const (
-	// maxSkipped and maxStops bound how much a stopped backlog enlarges one claim and the batch. Other jobs wait for the
+	// maxUnusable and maxStops bound how much a stopped backlog enlarges one claim and the batch. Other jobs wait for the
 	// current claim and, if the batch is full, for the current write of outcomes, so both must stay short.
-	maxSkipped = 125
-	maxStops   = 300 // per rateWindow
+	maxUnusable = 125
+	maxStops    = 300 // per rateWindow
 )
 
 // noteStopped makes the next claim larger if the pre-send checks stopped most jobs of this one, so that it reaches the jobs behind
@@ -127,9 +127,9 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 	counts := make(map[*int]count)
 	for _, j := range jobs {
 		ps := &ch.priorities[j.Priority]
-		extra := &ps.skipped
-		if f := ps.partitions.byName[j.storedPartition()]; f != nil && ch.byPartition(int(j.Priority)) {
-			extra = &f.skipped
+		extra := &ps.unusable
+		if part := ps.partitions.byName[j.storedPartition()]; part != nil && ch.byPartition(int(j.Priority)) {
+			extra = &part.unusable
 		}
 		c := counts[extra]
 		if j.verdict.Reason == store.WaitsForDigest && j.verdict.Delay == 0 {
@@ -149,7 +149,7 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 	}
 	for extra, c := range counts {
 		if 2*c.stopped > c.all {
-			*extra = min(c.stopped, maxSkipped)
+			*extra = min(c.stopped, maxUnusable)
 		}
 	}
 }
@@ -203,7 +203,7 @@ const overlapFrom = 128
 
 // overlaps reports whether jobs pass the pre-send checks in checkInBackground, after their claim is accounted for. They may not
 // if that depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Jobs
-// with a user pass it after their hook instead.
+// with a user pass them after their hook instead.
 func overlaps(plans []channelPlan, jobs []*Job) bool {
 	return (len(jobs) >= overlapFrom || slices.ContainsFunc(jobs, (*Job).isDigestItem)) && !jobs[0].Rules.Has(store.RuleTenantLimits) &&
 		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial }) && !slices.ContainsFunc(jobs, (*Job).isUnresolved)

@@ -54,20 +54,20 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 	}
 	held := make(map[store.Scope][]store.Candidate)
 	for priority := high; priority >= low; priority-- {
-		set := &ch.priorities[priority].partitions
-		add := func(scope store.Scope, f *partition) {
-			held[scope] = append(held[scope], store.Candidate{Partition: f.Partition, Cursor: store.Cursor{At: f.Newest}, Priority: int16(priority)})
+		partitions := &ch.priorities[priority].partitions
+		add := func(scope store.Scope, part *partition) {
+			held[scope] = append(held[scope], store.Candidate{Partition: part.Partition, Cursor: store.Cursor{At: part.Newest}, Priority: int16(priority)})
 		}
-		for t := range set.tenants {
-			for _, f := range t.partitions {
-				scope, ok := p.breaker.OpenScope(f.traits, priority)
-				if !ok || !ch.waitsFor(p, f, priority, now) || ch.limits.Held(t.name, ch.Channel, int16(priority), now) ||
-					!ch.hooksReady(f.Hooks(), priority, now) {
+		for t := range partitions.tenants {
+			for _, part := range t.partitions {
+				scope, ok := p.breaker.OpenScope(part.traits, priority)
+				if !ok || !ch.waitsFor(p, part, priority, now) || ch.limits.Held(t.name, ch.Channel, int16(priority), now) ||
+					!ch.hooksReady(part.Hooks(), priority, now) {
 					continue
 				}
-				add(scope, f)
+				add(scope, part)
 				// The newest jobs are still in the main partition while claims skip past its restricted jobs.
-				if main := set.byName[store.Partition{Tenant: t.name, Subqueue: f.Hooks().AppendTo("")}]; main != nil && main.skipped > 0 && scope.Kind < store.ScopeTenant {
+				if main := partitions.byName[store.Partition{Tenant: t.name, Subqueue: part.Hooks().AppendTo("")}]; main != nil && main.unusable > 0 && scope.Kind < store.ScopeTenant {
 					add(scope, main)
 				}
 			}
@@ -76,9 +76,9 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 	return held
 }
 
-func (ch *channelState) waitsFor(p *provider, f *partition, priority int, now time.Time) bool {
-	providers, _ := ch.eligible(f.Partition, now)
-	return slices.Contains(providers, p) && (len(providers) == 1 || ch.partitionTarget(f.traits, f.Partition, priority, now).Open)
+func (ch *channelState) waitsFor(p *provider, part *partition, priority int, now time.Time) bool {
+	providers, _ := ch.eligible(part.Partition, now)
+	return slices.Contains(providers, p) && (len(providers) == 1 || ch.partitionTarget(part.traits, part.Partition, priority, now).Open)
 }
 
 // probeDemandLocked reports for each circuit whether ch can probe it. Unless a HIGH job is new, probes may take a small part of the
@@ -87,8 +87,8 @@ func (cj *claimedJobs) probeDemandLocked(ch *channelState, held map[store.Scope]
 	demand := make(map[store.Scope]breaker.Demand, len(held))
 	affordable := ch.backlog == 0 || ch.sync.startsSinceProbe >= startsPerProbe || now.Sub(ch.sync.probedAt) >= maxProbeGap
 	for scope, partitions := range held {
-		newHigh := slices.ContainsFunc(partitions, func(f store.Candidate) bool {
-			return f.Priority == high && f.At.After(ch.priorities[high].partitions.byName[f.Partition].probed)
+		newHigh := slices.ContainsFunc(partitions, func(c store.Candidate) bool {
+			return c.Priority == high && c.At.After(ch.priorities[high].partitions.byName[c.Partition].probed)
 		})
 		wanted := newHigh || (affordable && ch.fewProbes(partitions[0].Priority))
 		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbeLocked(ch, partitions[0], now)}
@@ -201,11 +201,11 @@ func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, p
 	cj.mu.Unlock()
 	ranges := make([]store.Range, min(len(partitions), probeBestPartitions+probeRandomPartitions))
 	for i := range ranges {
-		f := partitions[i]
+		chosen := partitions[i]
 		if i >= probeBestPartitions {
-			f = partitions[i+int(c.e.cfg.Random()*float64(len(partitions)-i))]
+			chosen = partitions[i+int(c.e.cfg.Random()*float64(len(partitions)-i))]
 		}
-		ranges[i] = store.Range{Priority: f.Priority, Partition: &f.Partition, Limit: probeCandidates}
+		ranges[i] = store.Range{Priority: chosen.Priority, Partition: &chosen.Partition, Limit: probeCandidates}
 	}
 	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, ch.Channel, ranges)
 	cj.mu.Lock()
@@ -244,11 +244,11 @@ func rangeAround(best store.Candidate, candidates []store.Candidate, n int) stor
 	if n <= 1 {
 		return best.Range()
 	}
-	partition := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return c.Partition != best.Partition || c.Priority != best.Priority })
-	slices.SortFunc(partition, func(x, y store.Candidate) int { return -newestFirst(x, y) })
-	partition = slices.Compact(partition) // the ends of a short partition overlap
-	r := partition[max(min(slices.Index(partition, best), len(partition)-n), 0)].Range()
-	r.Limit = min(n, len(partition))
+	neighbors := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return c.Partition != best.Partition || c.Priority != best.Priority })
+	slices.SortFunc(neighbors, func(x, y store.Candidate) int { return -newestFirst(x, y) })
+	neighbors = slices.Compact(neighbors) // the ends of a short partition overlap
+	r := neighbors[max(min(slices.Index(neighbors, best), len(neighbors)-n), 0)].Range()
+	r.Limit = min(n, len(neighbors))
 	return r
 }
 

@@ -14,11 +14,11 @@ func TestOnlyAFewSuccessesWaitForRunningCalls(t *testing.T) {
 	cj.put([]*Job{jobOf("A", normal), jobOf("A", normal)}, now)
 	first, _ := cj.next(now)
 	second, _ := cj.next(now)
-	first.settle()
+	first.tryConclude()
 	success := []outcome{{job: first, kind: sent}}
 	require.True(t, cj.expectsMore(success))
 	require.False(t, cj.expectsMore(slices.Repeat(success, maxGathered)))
 	require.False(t, cj.expectsMore([]outcome{success[0], {job: first, kind: retried}}))
-	second.settle()
+	second.tryConclude()
 	require.False(t, cj.expectsMore(success))
 }

@@ -147,8 +147,8 @@ func (ch *channelState) providerHasSlot(target providerTarget, j *Job, now time.
 }
 
 // partitionTarget checks the jobs of a partition that have the given traits.
-func (ch *channelState) partitionTarget(t breaker.Traits, f store.Partition, priority int, now time.Time) providerTarget {
-	p := ch.route(t, f, priority, now)
+func (ch *channelState) partitionTarget(t breaker.Traits, partition store.Partition, priority int, now time.Time) providerTarget {
+	p := ch.route(t, partition, priority, now)
 	target := providerTarget{Restriction: p.breaker.Restriction(t, priority, now), provider: p}
 	target.Restricted = target.Restricted || p.capped
 	return target
@@ -193,15 +193,15 @@ func (ch *channelState) providerNamed(name string) []*provider {
 }
 
 // eligible returns the providers that a partition may use, and the index of the one to try first.
-func (ch *channelState) eligible(f store.Partition, now time.Time) (providers []*provider, first int) {
+func (ch *channelState) eligible(partition store.Partition, now time.Time) (providers []*provider, first int) {
 	if ch.Route == nil {
 		return ch.providers, 0
 	}
-	_, r := store.SplitSubqueue(f.Subqueue)
+	_, r := store.SplitSubqueue(partition.Subqueue)
 	if r.Pinned && !ch.Route.IgnorePins {
 		return ch.providerNamed(r.Provider), 0
 	}
-	if name := ch.tenantProvider(f.Tenant, now); name != "" {
+	if name := ch.tenantProvider(partition.Tenant, now); name != "" {
 		return ch.providerNamed(name), 0
 	}
 	return ch.failover, max(0, slices.IndexFunc(ch.failover, func(p *provider) bool { return p.Name == r.Provider }))
@@ -223,10 +223,10 @@ func (ch *channelState) tenantProvider(tenant string, now time.Time) string {
 }
 
 // route returns the first eligible provider that works. One that keeps failing gets one call at a time until its circuit
-// opens, because each call without a clear result ties another job to it. For a HIGH job, so does one that leaves some
+// opens, because each call without a clear result pins another job to it. For a HIGH job, so does one that leaves some
 // calls unanswered.
-func (ch *channelState) route(t breaker.Traits, f store.Partition, priority int, now time.Time) *provider {
-	providers, first := ch.eligible(f, now)
+func (ch *channelState) route(t breaker.Traits, partition store.Partition, priority int, now time.Time) *provider {
+	providers, first := ch.eligible(partition, now)
 	if len(providers) == 1 {
 		return providers[0]
 	}
@@ -364,15 +364,15 @@ func (ch *channelState) withBoundTenants(p *provider, c store.HoldChanges, held 
 		if !shared || !h.FailedOver {
 			continue
 		}
-		for _, f := range held[h.Scope] {
+		for _, due := range held[h.Scope] {
 			own := h
 			own.Kind = kind
-			own.Tenant = f.Tenant
+			own.Tenant = due.Tenant
 			own.Wide = false
 			own.FailedOver = false
 			own.Job = uuid.Nil // the job may be another tenant's
 			listed := slices.ContainsFunc(opened, func(o store.Hold) bool { return o.Open && o.Scope == own.Scope })
-			if !listed && len(opened) < maxBoundTenants && ch.tenantProvider(f.Tenant, now) == p.Name {
+			if !listed && len(opened) < maxBoundTenants && ch.tenantProvider(due.Tenant, now) == p.Name {
 				opened = append(opened, own)
 			}
 		}

@@ -101,10 +101,10 @@ func (e *Engine) crashed(j *Job, panicked any) Result {
 	return Result{Class: ClassPanic, Error: e.cfg.Clean(fmt.Sprintf("the provider panicked: %v", panicked))}
 }
 
-// conclude processes a result and returns the next job. If the watchdog or the drain has already settled j, it discards
+// conclude processes a result and returns the next job. If the watchdog or the drain has already concluded j, it discards
 // the result and returns nil, because the runner no longer has a slot.
 func (e *Engine) conclude(j *Job, r Result) *Job {
-	if !j.settle() {
+	if !j.tryConclude() {
 		e.jobs.callReturned(j)
 		return nil
 	}
@@ -145,7 +145,7 @@ func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 	var observed Result
 	var v breaker.Verdict
 	for i, j := range jobs {
-		if !j.settle() {
+		if !j.tryConclude() {
 			e.jobs.callReturned(j)
 			continue
 		}
@@ -229,7 +229,7 @@ func (e *Engine) watch(ctx context.Context) {
 func (e *Engine) abandonOverdue() {
 	now := time.Now()
 	for _, j := range e.jobs.overdue(now, e.abandonGrace) {
-		if !j.settle() {
+		if !j.tryConclude() {
 			continue
 		}
 		e.log.Error("provider.stuck", "jobId", j.ID, "channel", j.Channel, "attempt", j.AttemptCount,

@@ -243,8 +243,8 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 		a := cj.allowanceLocked(ch, p, now)
 		a.capacity = 1
 		for _, t := range a.nextTenants(false) {
-			for _, f := range t.partitions {
-				backlog += a.take(f.traits, a.target(f), chunk)
+			for _, part := range t.partitions {
+				backlog += a.take(part.traits, a.target(part), chunk)
 			}
 		}
 	}

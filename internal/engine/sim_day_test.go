@@ -19,8 +19,8 @@ const (
 	faultStart = 5 * time.Second
 	faultEnd   = 45 * time.Second
 	dayEnd     = 55 * time.Second
-	// settled is when the calls that ran into the fault unawares have timed out.
-	settled = faultStart + simTimeout + 5*time.Second
+	// faultNoticed is when the calls that ran into the fault unawares have timed out.
+	faultNoticed = faultStart + simTimeout + 5*time.Second
 )
 
 type simDay struct {

@@ -147,16 +147,16 @@ func (s *simFleet) logger() *slog.Logger {
 
 func (s *simFleet) poll(w *simWorker) {
 	w.jobs.requestClaim()
-	s.settle(w)
+	s.dispatch(w)
 	s.after(timing.Jitter(time.Second, s.random.Float64()), func() { s.poll(w) })
 }
 
-// settle schedules the claimer's next round and the starter's, if they have work.
-func (s *simFleet) settle(w *simWorker) {
+// dispatch schedules the claimer's next round and the starter's, if they have work.
+func (s *simFleet) dispatch(w *simWorker) {
 	if jobs := w.starter.take(unlimited); len(jobs) > 0 {
 		s.after(simRoundTrip, func() {
 			w.starter.prepare(context.Background(), jobs)
-			s.settle(w)
+			s.dispatch(w)
 		})
 	}
 	select {
@@ -176,7 +176,7 @@ func (s *simFleet) round(w *simWorker, at time.Time) {
 			w.roundAt = time.Time{}
 			next := w.claimer.round(context.Background())
 			w.claimer.checking.Wait()
-			s.settle(w)
+			s.dispatch(w)
 			s.round(w, next)
 		}
 	})
@@ -190,7 +190,7 @@ func (s *simFleet) record(w *simWorker, o outcome) {
 		_, _ = w.recorder.write(context.Background(), w.outcomes)
 		w.jobs.removeRecorded(w.outcomes)
 		w.outcomes = w.outcomes[:0]
-		s.settle(w)
+		s.dispatch(w)
 	})
 }
 
@@ -225,7 +225,7 @@ func (s *simFleet) call(worker int, j *Job) {
 		} else if next := w.conclude(j, result); next != nil {
 			s.call(worker, next)
 		}
-		s.settle(w)
+		s.dispatch(w)
 	})
 }
 
@@ -256,7 +256,7 @@ func (s *simFleet) schedule(at time.Duration, jobs ...*simJob) {
 		}
 		for _, w := range s.fleet {
 			w.jobs.requestClaim()
-			s.settle(w)
+			s.dispatch(w)
 		}
 	})
 }

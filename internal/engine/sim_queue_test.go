@@ -55,7 +55,7 @@ func (x simIndex) without(j *simJob) simIndex {
 	return x[1:]
 }
 
-type simLevel struct {
+type simPriority struct {
 	all         simIndex
 	partitions  []store.Partition
 	byPartition map[store.Partition]simIndex
@@ -68,7 +68,7 @@ type simHold struct {
 }
 
 type simChannel struct {
-	priorities [high + 1]simLevel
+	priorities [high + 1]simPriority
 	providers  map[string]*simShared
 	resumable  []*simJob
 	highInUse  bool
@@ -222,9 +222,9 @@ func (q *simQueue) ScanPartitions(_ context.Context, _ *pgxpool.Pool, channel st
 	if len(ps.all.due()) == 0 {
 		return found, nil
 	}
-	for _, f := range ps.partitions {
-		if due := ps.byPartition[f].due(); len(due) > 0 {
-			found.Partitions = append(found.Partitions, store.DuePartition{Partition: f, Newest: due[len(due)-1].NextAttemptAt})
+	for _, partition := range ps.partitions {
+		if due := ps.byPartition[partition].due(); len(due) > 0 {
+			found.Partitions = append(found.Partitions, store.DuePartition{Partition: partition, Newest: due[len(due)-1].NextAttemptAt})
 		}
 	}
 	return found, nil

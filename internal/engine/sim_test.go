@@ -115,7 +115,7 @@ func (r *simReport) add(t *testing.T, d *simDay, s, healthy *simFleet) {
 	}
 	r.releases.add(d, float64(s.released)/float64(len(s.all)+100*d.workers))
 	if (d.fault == "error" || d.fault == "misconfigured") && d.share == 1 && d.load == "saturated" && d.scope != "message" && d.scope != "worker" {
-		r.probes.add(d, float64(s.count(settled, faultEnd, d.affects))/(faultEnd-settled).Seconds())
+		r.probes.add(d, float64(s.count(faultNoticed, faultEnd, d.affects))/(faultEnd-faultNoticed).Seconds())
 	}
 	if d.load == "saturated" && (d.scope == "tenant" || d.scope == "destination") {
 		r.addThroughput(d, s, healthy)
@@ -145,22 +145,22 @@ func (r *simReport) addWait(d *simDay, s *simFleet, j, unfaulted *simJob, backlo
 // addThroughput compares the rate of unaffected calls, while they have a backlog, with that of all calls on the healthy
 // day.
 func (r *simReport) addThroughput(d *simDay, s, healthy *simFleet) {
-	const until = settled + 8*time.Second
+	const until = faultNoticed + 8*time.Second
 	unaffected := func(j *simJob) bool { return !d.affects(j) }
 	if s.count(until, time.Hour, func(j *simJob) bool { return unaffected(j) && j.due.Sub(s.start) == faultStart }) < int(d.capacity()) {
 		return
 	}
-	expected := healthy.count(settled, until, anyJob)
+	expected := healthy.count(faultNoticed, until, anyJob)
 	if d.share < 1 && !d.slows() { // a scope that accepts some calls keeps its turns
-		expected -= s.count(settled, until, d.affects)
+		expected -= s.count(faultNoticed, until, d.affects)
 	}
-	loss := 1 - float64(s.count(settled, until, unaffected))/float64(expected)
+	loss := 1 - float64(s.count(faultNoticed, until, unaffected))/float64(expected)
 	switch {
 	case !d.slows():
 		r.refusedLoss.add(d, loss)
 	case d.concurrency <= len(d.channels): // a single slot cannot be shared
 	default: // a call cannot be interrupted, so a slow one that must be tried at once adds to the campaign's half
-		urgent := s.slotTime(settled, until, func(j *simJob) bool { return d.affects(j) && (j.code || j.Priority > d.campaign) })
-		r.slowLoss.add(d, loss-urgent.Seconds()/(until-settled).Seconds()/float64(d.workers*(d.concurrency-len(d.channels)+1)))
+		urgent := s.slotTime(faultNoticed, until, func(j *simJob) bool { return d.affects(j) && (j.code || j.Priority > d.campaign) })
+		r.slowLoss.add(d, loss-urgent.Seconds()/(until-faultNoticed).Seconds()/float64(d.workers*(d.concurrency-len(d.channels)+1)))
 	}
 }

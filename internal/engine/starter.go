@@ -239,14 +239,14 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	fallbacks := slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.needsTakeover() })
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
-	verdicts, err := s.e.cfg.Store.StartFallbacks(ctx, s.e.cfg.AdmitPool, ids(fallbacks))
+	takeovers, err := s.e.cfg.Store.StartFallbacks(ctx, s.e.cfg.AdmitPool, ids(fallbacks))
 	if err != nil {
 		return jobs, err
 	}
 	var lost []*Job
 	for _, j := range fallbacks {
-		if j.FallbackStarted = verdicts[j.ID].MayStart; !j.FallbackStarted {
-			j.verdict, lost = fallback.Stop(verdicts[j.ID], time.Now().Add(time.Duration(s.e.clockOffset.Load()))), append(lost, j)
+		if j.FallbackStarted = takeovers[j.ID].MayStart; !j.FallbackStarted {
+			j.verdict, lost = fallback.Stop(takeovers[j.ID], time.Now().Add(time.Duration(s.e.clockOffset.Load()))), append(lost, j)
 			s.tenants.refund(j)
 			s.e.jobs.finishStarting(j)
 			s.e.stop(j)

@@ -142,11 +142,11 @@ func startDelay(beforeClaim, afterClaim time.Duration) time.Duration {
 
 // TakeDeliveryStats returns the counts since the previous call. It is not safe for concurrent use.
 func (e *Engine) TakeDeliveryStats() (delta []store.Tally) {
-	for _, l := range e.cfg.Channels {
-		all := &e.jobs.byChannel[l.Channel].stats
+	for _, cc := range e.cfg.Channels {
+		all := &e.jobs.byChannel[cc.Channel].stats
 		for status := range all {
 			if t, ok := all[status].take(); ok {
-				t.Channel, t.Status = l.Channel, int16(status)
+				t.Channel, t.Status = cc.Channel, int16(status)
 				delta = append(delta, t)
 			}
 		}
