@@ -10,8 +10,8 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 )
 
-// claimedJobs holds every job from its claim until its outcome is recorded. This file has the changes of a job's state.
-// plan.go and prefetch.go decide what to claim next, and slots.go what to start next.
+// claimedJobs holds every job from its claim until its outcome is recorded. Its methods change the state of jobs, and
+// leave the decisions about capacity and fairness to its parts.
 //
 // # Locking
 //
@@ -22,50 +22,48 @@ import (
 // partitionSet, provider and whatever they contain. All their methods need it, so their names have no suffix. Only atomic
 // fields, fields that never change and fields that only the claimer uses are accessed without it.
 type claimedJobs struct {
-	mu             sync.Mutex
-	channels       []*channelState
-	byChannel      map[string]*channelState
-	concurrency    int
-	batch          int
-	bounds         bounds // of the batch
-	poll           time.Duration
+	mu  sync.Mutex
+	all map[*Job]struct{}
+	// channels begins with the one that started a job longest ago. The parts share this slice, so it is reordered in place.
+	channels  []*channelState
+	byChannel map[string]*channelState
+
+	// The parts.
+	batch     claimBatch    // how many jobs each channel may have
+	planner   planner       // which jobs to claim
+	hookCalls hookQueue     // jobs on their way through the Resolve hook
+	slots     slotPool      // which job starts next
+	memory    payloadMemory // for packed payloads
+
+	// Settings.
 	keepPrefetched bool
-	lowShare       float64
-	ticking        bool // the claimer will wake up by itself
-	draining       bool
-	stalled        bool // outcomes can't be written: nothing more is claimed
 	hasLongCalls   bool // some channel's calls may exceed their leases
 	random         func() float64
+
+	// Claiming.
+	stalled        bool // outcomes can't be written: nothing more is claimed
 	hasLowerBounds bool // see lower_bounds.go
+	handoffs       int  // in progress
 
-	memory      payloadMemory
-	active      int // starting and running
-	all         map[*Job]struct{}
+	// Wake-ups.
+	ticking     bool          // the claimer will wake up by itself
 	kick        chan struct{} // capacity 1; wakes the claimer
-	busy        chan struct{} // capacity 1; signals that a job is running
 	rateLimited chan struct{} // capacity 1; signals that a job is waiting for a send rate
-	idle        chan struct{} // closed when draining and no job is active
 
-	hookCalls        []*hookCall   // not started yet
-	reservedCapacity int           // capacity reserved for handoffs and the current claim
-	handoffs         int           // in progress
-	handoffsDone     chan struct{} // closed when draining and no handoff is in progress
+	// Shutdown.
+	draining     bool
+	idle         chan struct{} // closed when draining and no job is active
+	handoffsDone chan struct{} // closed when draining and no handoff is in progress
 }
 
 func newClaimedJobs(cfg Config) *claimedJobs {
 	cj := &claimedJobs{
-		byChannel:      make(map[string]*channelState),
-		concurrency:    cfg.Concurrency,
-		batch:          cfg.BatchSize,
-		bounds:         bounds{min: cfg.BatchSize, max: cfg.MaxBatchSize},
-		poll:           cfg.PollInterval,
-		keepPrefetched: cfg.KeepPrefetched,
-		lowShare:       cfg.LowShare,
-		memory:         newPayloadMemory(cfg.PayloadMemory),
-		random:         cfg.Random,
 		all:            make(map[*Job]struct{}),
+		byChannel:      make(map[string]*channelState),
+		memory:         newPayloadMemory(cfg.PayloadMemory),
+		keepPrefetched: cfg.KeepPrefetched,
+		random:         cfg.Random,
 		kick:           make(chan struct{}, 1),
-		busy:           make(chan struct{}, 1),
 		rateLimited:    make(chan struct{}, 1),
 		idle:           make(chan struct{}),
 		handoffsDone:   make(chan struct{}),
@@ -76,6 +74,12 @@ func newClaimedJobs(cfg Config) *claimedJobs {
 		cj.byChannel[cc.Channel] = ch
 		cj.hasLongCalls = cj.hasLongCalls || cc.ExceedsLease
 	}
+	cj.batch = claimBatch{
+		channels: cj.channels, concurrency: cfg.Concurrency, bounds: bounds{min: cfg.BatchSize, max: cfg.MaxBatchSize}, size: cfg.BatchSize,
+	}
+	cj.slots = slotPool{channels: cj.channels, concurrency: cfg.Concurrency, lowShare: cfg.LowShare, busy: make(chan struct{}, 1)}
+	cj.planner = planner{slots: &cj.slots, poll: cfg.PollInterval, lowShare: cfg.LowShare}
+	cj.hookCalls = hookQueue{batch: &cj.batch}
 	return cj
 }
 
@@ -112,6 +116,7 @@ func (cj *claimedJobs) restricted(ch *channelState) bool {
 func (cj *claimedJobs) addLocked(ch *channelState, jobs []*Job, now time.Time) (surplus []*Job) {
 	for _, j := range jobs {
 		cj.all[j] = struct{}{}
+		cj.batch.jobs++
 		cj.memory.attach(j)
 		j.moveToHookPartition()
 		if ch.Route != nil {
@@ -120,7 +125,8 @@ func (cj *claimedJobs) addLocked(ch *channelState, jobs []*Job, now time.Time) (
 		}
 		ch.attach(j)
 		if j.Priority == high {
-			ch.highSeenAt, ch.sync.sawHigh = now, true
+			ch.highSeenAt = now
+			ch.sync.sawHigh = true
 		}
 	}
 	ch.sync.hadJobs = ch.sync.hadJobs || len(jobs) > 0
@@ -128,11 +134,6 @@ func (cj *claimedJobs) addLocked(ch *channelState, jobs []*Job, now time.Time) (
 		ch.noteStopped(jobs, now)
 	}
 	return cj.enqueueLocked(ch, jobs, now)
-}
-
-func (cj *claimedJobs) reserveCapacityLocked(ch *channelState, jobs int) {
-	ch.claimed += jobs
-	cj.reservedCapacity += jobs
 }
 
 // begin marks jobs as running after the starter has prepared them.
@@ -213,6 +214,7 @@ func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 func (cj *claimedJobs) forgetLocked(j *Job) {
 	if _, ok := cj.all[j]; ok {
 		delete(cj.all, j)
+		cj.batch.jobs--
 		cj.memory.detach(j)
 		j.channel.detach(j)
 		if j.grant != nil {
@@ -267,13 +269,13 @@ func (cj *claimedJobs) drain() (waiting, active int) {
 	for _, ch := range cj.channels {
 		waiting += ch.waiting
 	}
-	if cj.active == 0 {
+	if cj.slots.active == 0 {
 		close(cj.idle)
 	}
 	if cj.handoffs == 0 {
 		close(cj.handoffsDone)
 	}
-	return waiting, cj.active
+	return waiting, cj.slots.active
 }
 
 // takeWaiting removes and returns all waiting jobs.
@@ -330,7 +332,7 @@ func byPriorityAndDueTime(x, y *Job) int {
 func (cj *claimedJobs) anyActive() bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	return cj.active > 0
+	return cj.slots.active > 0
 }
 
 // runningJobs returns a snapshot of the running jobs.

@@ -9,7 +9,7 @@
 //
 // claimedJobs holds every claimed job until it is recorded. It is the only job state that goroutines share, and its
 // mutex is never held during I/O. A job bypasses the starter unless it needs the database or the Prepare hook first, or
-// shares its call with other jobs.
+// shares its call with other jobs. The comment on claimedJobs lists its parts and gives the rules for its lock.
 //
 // # Files
 //
@@ -25,7 +25,7 @@
 //	claimer.go       the loop that claims due jobs
 //	partitions.go    which partitions (a tenant's jobs in one subqueue) have due jobs
 //	lower_bounds.go  where claims start while an old snapshot keeps dead index entries
-//	prefetch.go      how many jobs a channel may hold, and which to release
+//	prefetch.go      the batch: how many jobs a channel may have, and which to release
 //	plan.go          how one claim is divided among priorities, tenants and partitions
 //	handoff.go       jobs that a client in this process inserts as already claimed
 //

@@ -121,7 +121,7 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 	if cj.draining || cj.stalled {
 		return nil
 	}
-	cj.fitBatchLocked(now)
+	cj.batch.fit(now)
 	reserved := make(map[string]int, len(wanted))
 	for channel, n := range wanted {
 		ch := cj.byChannel[channel]
@@ -132,11 +132,11 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 			continue
 		}
 		// Leave half for claims, because an insert can block, for example on a connection.
-		if n > cj.capacityForLocked(ch) || ch.handedOff+n > (ch.share.maxClaimed+1)/2 {
+		if n > cj.batch.capacityFor(ch) || ch.handedOff+n > (ch.share.maxClaimed+1)/2 {
 			continue
 		}
 		ch.handedOff += n
-		cj.reserveCapacityLocked(ch, n)
+		cj.batch.reserve(ch, n)
 		reserved[channel] = n
 	}
 	if len(reserved) > 0 {
@@ -149,7 +149,7 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 // them, or it will finish them within 100 ms at its current throughput. A longer wait could leave another worker idle.
 func (cj *claimedJobs) canStartPromptlyLocked(ch *channelState, n int, now time.Time) bool {
 	ahead := ch.waiting + len(ch.checking)
-	if !ch.mayHaveDue() && ahead == 0 && cj.freeSlotsForLocked(ch, low, now).general > 0 {
+	if !ch.mayHaveDue() && ahead == 0 && cj.slots.freeFor(ch, low, now).general > 0 {
 		return true
 	}
 	return ahead+ch.handedOff+n <= ch.deliveries.perWindow(now)
@@ -162,7 +162,7 @@ func (cj *claimedJobs) endHandoff(jobs []*Job, reserved map[string]int, now time
 	for channel, n := range reserved {
 		ch := cj.byChannel[channel]
 		ch.handedOff -= n
-		cj.reserveCapacityLocked(ch, -n)
+		cj.batch.reserve(ch, -n)
 		surplus = append(surplus, cj.addLocked(ch, ofChannel(jobs, channel), now)...)
 	}
 	if len(jobs) == 0 || !cj.ticking {

@@ -34,7 +34,7 @@ func TestHandoffIsReservedOnlyIfNoJobIsAhead(t *testing.T) {
 		"every slot is taken": func(cj *claimedJobs, _ *channelState) {
 			cj.put([]*Job{jobOf("A", 1)}, time.Now())
 			cj.next(time.Now())
-			cj.concurrency = 1
+			cj.slots.concurrency = 1
 		},
 		"outcomes can't be written": func(cj *claimedJobs, _ *channelState) { cj.stall(true) },
 		"the worker stops":          func(cj *claimedJobs, _ *channelState) { cj.drain() },
@@ -72,7 +72,7 @@ func TestClaimsRunPeriodicallyWhenTheWorkerIsFull(t *testing.T) {
 	cj := newTestJobs(1, 10, ChannelConfig{Channel: "A"})
 	now := time.Now()
 	cj.addClaimed(cj.plan(now, true), nil, store.ClaimLock{}, now)
-	cj.poll = time.Hour
+	cj.planner.poll = time.Hour
 	require.NotEmpty(t, cj.reserveHandoff(map[string]int{"A": 5}, now))
 	cj.endHandoff([]*Job{jobOf("A", 1), jobOf("A", 1), jobOf("A", 1), jobOf("A", 1), jobOf("A", 1)}, map[string]int{"A": 5}, now)
 	for range 3 {
@@ -98,7 +98,7 @@ func TestReservedSlotsCountAgainstCapacity(t *testing.T) {
 	jobs := []*Job{jobOf("A", 2), jobOf("A", 2)}
 	require.Empty(t, cj.endHandoff(jobs, map[string]int{"A": 5}, now))
 	require.Equal(t, 2, a.claimed)
-	require.Zero(t, cj.reservedCapacity)
+	require.Zero(t, cj.batch.reserved)
 	j, direct := cj.next(now)
 	require.Same(t, jobs[0], j)
 	require.True(t, direct)

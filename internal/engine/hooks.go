@@ -109,9 +109,15 @@ func (j *Job) moveToHookPartition() {
 	}
 }
 
-// takeUnresolvedLocked queues hook calls for a claim's jobs, which are sorted by priority, and returns the others. If the hook is not
+// hookQueue forms the calls of the Resolve hook, and reserves capacity in the batch for their jobs.
+type hookQueue struct {
+	batch     *claimBatch
+	unstarted []*hookCall // only the claimer uses it
+}
+
+// takeUnresolved queues hook calls for a claim's jobs, which are sorted by priority, and returns the others. If the hook is not
 // ready, those include its jobs, to be released.
-func (cj *claimedJobs) takeUnresolvedLocked(ch *channelState, jobs []*Job, now time.Time) (rest []*Job) {
+func (q *hookQueue) takeUnresolved(ch *channelState, jobs []*Job, now time.Time) (rest []*Job) {
 	if !slices.ContainsFunc(jobs, (*Job).isUnresolved) {
 		return jobs
 	}
@@ -128,21 +134,22 @@ func (cj *claimedJobs) takeUnresolvedLocked(ch *channelState, jobs []*Job, now t
 	}
 	for p := high; p >= low; p-- {
 		for some := range slices.Chunk(taken[p], maxTargets) {
-			cj.addHookCallLocked(&hookCall{channel: ch, jobs: some})
+			q.add(&hookCall{channel: ch, jobs: some})
 		}
 	}
 	return rest
 }
 
-func (cj *claimedJobs) addHookCallLocked(c *hookCall) {
+func (q *hookQueue) add(c *hookCall) {
 	h := c.state()
 	h.calls++
 	h.unreserved += len(c.jobs)
-	cj.setReservedLocked(c, !h.slow)
-	cj.hookCalls = append(cj.hookCalls, c)
+	q.setReserved(c, !h.slow)
+	q.unstarted = append(q.unstarted, c)
 }
 
-func (cj *claimedJobs) setReservedLocked(c *hookCall, reserved bool) {
+// setReserved reserves capacity for the jobs of c, or gives it back.
+func (q *hookQueue) setReserved(c *hookCall, reserved bool) {
 	if c.reserved == reserved {
 		return
 	}
@@ -151,16 +158,17 @@ func (cj *claimedJobs) setReservedLocked(c *hookCall, reserved bool) {
 	if !reserved {
 		n = -n
 	}
-	h.reserved, h.unreserved = h.reserved+n, h.unreserved-n
-	cj.reserveCapacityLocked(c.channel, n)
+	h.reserved += n
+	h.unreserved -= n
+	q.batch.reserve(c.channel, n)
 }
 
-// startHookCalls starts the calls that the last claim has queued. Only the claimer uses that list.
+// startHookCalls starts the calls that the last claim has queued.
 func (c *claimer) startHookCalls(ctx context.Context) {
-	for _, call := range c.e.jobs.hookCalls {
+	for _, call := range c.e.jobs.hookCalls.unstarted {
 		c.resolving.Go(func() { c.e.runHookCall(ctx, call) })
 	}
-	c.e.jobs.hookCalls = nil
+	c.e.jobs.hookCalls.unstarted = nil
 }
 
 func (e *Engine) runHookCall(ctx context.Context, c *hookCall) {
@@ -186,7 +194,7 @@ func (e *Engine) runHookCall(ctx context.Context, c *hookCall) {
 func (cj *claimedJobs) noteSlowHook(c *hookCall) {
 	cj.mu.Lock()
 	c.state().slow = true
-	cj.setReservedLocked(c, false)
+	cj.hookCalls.setReserved(c, false)
 	cj.mu.Unlock()
 	cj.wakeClaimer()
 }
@@ -195,7 +203,7 @@ func (cj *claimedJobs) noteSlowHook(c *hookCall) {
 func (cj *claimedJobs) endHookCall(c *hookCall, quick bool, now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	cj.setReservedLocked(c, false)
+	cj.hookCalls.setReserved(c, false)
 	h := c.state()
 	h.calls--
 	h.unreserved -= len(c.jobs)

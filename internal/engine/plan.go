@@ -37,22 +37,29 @@ func (cj *claimedJobs) plan(now time.Time, fullScan bool) (plans []channelPlan) 
 	if cj.draining || cj.stalled {
 		return nil
 	}
-	cj.fitBatchLocked(now)
-	cj.divideLocked(func(ch *channelState, limit int) int {
-		p := channelPlan{Lane: store.Lane{Channel: ch.Channel}, channel: ch, fullScan: fullScan, serial: ch.restricted() || cj.lowShare > 0}
-		cj.planChannelLocked(&p, min(limit, ch.claimLimit(now)), now)
+	cj.batch.fit(now)
+	cj.batch.divide(func(ch *channelState, limit int) int {
+		p := channelPlan{Lane: store.Lane{Channel: ch.Channel}, channel: ch, fullScan: fullScan, serial: ch.restricted() || cj.planner.lowShare > 0}
+		cj.planner.planChannel(&p, min(limit, ch.claimLimit(now)), now)
 		if p.Limit == 0 {
 			return 0
 		}
 		p.Signals, ch.lastClaim = ch.sync.readSignals(now), now
-		cj.reserveCapacityLocked(ch, p.Limit)
+		cj.batch.reserve(ch, p.Limit)
 		plans = append(plans, p)
 		return p.Limit
 	})
 	return plans
 }
 
-func (cj *claimedJobs) planChannelLocked(p *channelPlan, limit int, now time.Time) {
+// planner divides a channel's part of a claim among its priorities, tenants and partitions.
+type planner struct {
+	slots    *slotPool
+	poll     time.Duration
+	lowShare float64 // see Config.LowShare
+}
+
+func (pl *planner) planChannel(p *channelPlan, limit int, now time.Time) {
 	ch := p.channel
 	if len(ch.sync.probes) > 0 {
 		p.probe, ch.sync.probes = ch.sync.probes[0], ch.sync.probes[1:]
@@ -60,23 +67,23 @@ func (cj *claimedJobs) planChannelLocked(p *channelPlan, limit int, now time.Tim
 		return
 	}
 	// Claim in batches, not job by job as capacity comes free, but often enough to find a HIGH job.
-	if a := cj.allowanceLocked(ch, max(ch.top(), low), now); a.capacity < a.want && now.Sub(ch.lastClaim) < min(cj.poll, rateWindow) &&
+	if a := newAllowance(pl.slots, ch, max(ch.top(), low), now); a.capacity < a.want && now.Sub(ch.lastClaim) < min(pl.poll, rateWindow) &&
 		min(limit, a.capacity) < min(claimSize, (min(ch.share.maxClaimed, a.want)+1)/2) {
 		return
 	}
-	if cj.lowShare > 0 && cj.planLowShareLocked(p, limit, now) {
+	if pl.lowShare > 0 && pl.planLowShare(p, limit, now) {
 		return
 	}
-	cj.planPrioritiesLocked(p, []int{high, normal, low}, limit, func(priority int) *allowance { return cj.allowanceLocked(ch, priority, now) })
+	pl.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance { return newAllowance(pl.slots, ch, priority, now) })
 }
 
-// planPrioritiesLocked adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those
+// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those
 // partitions run short, the capacity belongs to that priority's other partitions.
-func (cj *claimedJobs) planPrioritiesLocked(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
+func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
 	ch, expectsJobs := p.channel, false
 	for _, priority := range priorities {
 		a, ps := allow(priority), &ch.priorities[priority]
-		forHighSlot := a.capacity <= 0 && priority == high && cj.highSlotIsFreeLocked(a)
+		forHighSlot := a.capacity <= 0 && priority == high && pl.highSlotIsFree(a)
 		if forHighSlot {
 			a.capacity, a.slow = 1, 0
 		}
@@ -105,18 +112,18 @@ func (cj *claimedJobs) planPrioritiesLocked(p *channelPlan, priorities []int, li
 	}
 }
 
-func (cj *claimedJobs) highSlotIsFreeLocked(a *allowance) bool {
+func (pl *planner) highSlotIsFree(a *allowance) bool {
 	ch := a.channel
-	free := cj.freeSlotsForLocked(ch, high, a.now)
+	free := pl.slots.freeFor(ch, high, a.now)
 	return free.high > free.general && ch.priorities[high].waiting < min(a.want+highExtra, ch.sendRate.within(horizon, a.now))
 }
 
-// planLowShareLocked claims for the priorities below a backlog when they will soon be owed a start.
-func (cj *claimedJobs) planLowShareLocked(p *channelPlan, limit int, now time.Time) bool {
+// planLowShare claims for the priorities below a backlog when they will soon be owed a start.
+func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 	ch := p.channel
 	for top := high; top > low; top-- {
 		ps := &ch.priorities[top]
-		owed := int(ps.credit + cj.lowShare/(1-cj.lowShare)*float64(ps.waiting))
+		owed := int(ps.credit + pl.lowShare/(1-pl.lowShare)*float64(ps.waiting))
 		lower := ch.lower(top)
 		if !ps.filled || owed < 1 || slices.ContainsFunc(lower, func(p int) bool { return ch.priorities[p].waiting > 0 }) {
 			continue
@@ -124,8 +131,8 @@ func (cj *claimedJobs) planLowShareLocked(p *channelPlan, limit int, now time.Ti
 		if top < high {
 			lower = slices.Insert(lower, 0, high)
 		}
-		cj.planPrioritiesLocked(p, lower, limit, func(priority int) *allowance {
-			a := cj.allowanceLocked(ch, priority, now)
+		pl.planPriorities(p, lower, limit, func(priority int) *allowance {
+			a := newAllowance(pl.slots, ch, priority, now)
 			if priority < top {
 				a.capacity = min(owed, a.want)
 			}
@@ -267,10 +274,10 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 	for i := range plans {
 		p := &plans[i]
 		own := ofChannel(jobs, p.Channel)
-		cj.reserveCapacityLocked(p.channel, -p.Limit)
+		cj.batch.reserve(p.channel, -p.Limit)
 		switch {
 		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved): // only the pre-send checks can tell which one may probe
-			cj.addHookCallLocked(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
+			cj.hookCalls.add(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
 			continue
 		case p.probe != nil:
 			p.probe.assign(p.channel, own, now)
@@ -286,10 +293,10 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 		}
 		if overlaps(plans, jobs) { // addChecked adds them
 			p.channel.checking = own
-			cj.reserveCapacityLocked(p.channel, len(own))
+			cj.batch.reserve(p.channel, len(own))
 			continue
 		}
-		surplus = append(surplus, cj.addLocked(p.channel, cj.takeUnresolvedLocked(p.channel, own, now), now)...)
+		surplus = append(surplus, cj.addLocked(p.channel, cj.hookCalls.takeUnresolved(p.channel, own, now), now)...)
 	}
 	return surplus, filled
 }
@@ -299,7 +306,7 @@ func (cj *claimedJobs) claimFailed(plans []channelPlan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, p := range plans {
-		cj.reserveCapacityLocked(p.channel, -p.Limit)
+		cj.batch.reserve(p.channel, -p.Limit)
 		p.channel.wake()
 	}
 }
@@ -415,7 +422,7 @@ func (cj *claimedJobs) addChecked(now time.Time) (surplus []*Job) {
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
 		if jobs := ch.checking; len(jobs) > 0 {
-			cj.reserveCapacityLocked(ch, -len(jobs))
+			cj.batch.reserve(ch, -len(jobs))
 			ch.checking = nil
 			surplus = append(surplus, cj.addLocked(ch, jobs, now)...)
 		}

@@ -23,6 +23,24 @@ const (
 	unlimited = 1 << 20
 )
 
+// claimBatch decides how many jobs the worker may have at once, and divides that capacity among its channels.
+type claimBatch struct {
+	channels    []*channelState // see claimedJobs.channels
+	concurrency int
+	bounds      bounds
+	size        int
+	jobs        int // claimed and not yet recorded
+	reserved    int // capacity for jobs that are on their way: in a claim, a handoff, a hook or the pre-send checks
+}
+
+func (b *claimBatch) free() int { return b.size - b.jobs - b.reserved }
+
+// reserve sets capacity aside for jobs of ch. A negative number gives it back.
+func (b *claimBatch) reserve(ch *channelState, jobs int) {
+	ch.claimed += jobs
+	b.reserved += jobs
+}
+
 // bounds holds the minimum and maximum batch size.
 type bounds struct{ min, max int }
 
@@ -51,32 +69,32 @@ func (p *prefetchSize) adjust(jobs int, now time.Time) {
 	}
 }
 
-// fitBatchLocked adapts the batch size to throughput, so that it needs no tuning. Channels are sized separately, or a slow
+// fit adapts the batch size to throughput, so that it needs no tuning. Channels are sized separately, or a slow
 // one would use a fast one's capacity to hoard jobs that other workers could run.
-func (cj *claimedJobs) fitBatchLocked(now time.Time) {
-	if cj.bounds.max <= cj.bounds.min {
-		cj.fitSharesLocked(now)
+func (b *claimBatch) fit(now time.Time) {
+	if b.bounds.max <= b.bounds.min {
+		b.fitShares(now)
 		return
 	}
-	cj.batch = cj.bounds.min
-	for _, ch := range cj.channels {
+	b.size = b.bounds.min
+	for _, ch := range b.channels {
 		// Calls that hang keep their jobs while throughput falls, and must leave a place for each free slot.
-		atLeast := ch.batchedJobs() + cj.concurrency - cj.bounds.min
+		atLeast := ch.batchedJobs() + b.concurrency - b.bounds.min
 		ch.prefetch.adjust(max(ch.recentWork(now), atLeast), now)
-		cj.batch = min(cj.batch+ch.prefetch.jobs, cj.bounds.max)
+		b.size = min(b.size+ch.prefetch.jobs, b.bounds.max)
 	}
-	for _, ch := range cj.channels {
-		ch.share.maxClaimed = min(cj.bounds.min+ch.prefetch.jobs, cj.batch)
+	for _, ch := range b.channels {
+		ch.share.maxClaimed = min(b.bounds.min+ch.prefetch.jobs, b.size)
 	}
 }
 
-// fitSharesLocked limits each channel's use of a large fixed batch. When the database is the bottleneck, the duration of calls
+// fitShares limits each channel's use of a large fixed batch. When the database is the bottleneck, the duration of calls
 // overestimates throughput, and releasing the excess would slow the database further.
-func (cj *claimedJobs) fitSharesLocked(now time.Time) {
-	for _, ch := range cj.channels {
+func (b *claimBatch) fitShares(now time.Time) {
+	for _, ch := range b.channels {
 		ch.prefetch.adjust(ch.recentWork(now)+ch.atSlowHook(), now)
-		inCalls := ch.batchedJobs() + (cj.concurrency+2)*ch.maxPerCall() // fillBatchLocked needs spare capacity
-		ch.share.maxClaimed = min(fixedPrefetch+inCalls+ch.prefetch.jobs, cj.batch)
+		inCalls := ch.batchedJobs() + (b.concurrency+2)*ch.maxPerCall() // fillBatchLocked needs spare capacity
+		ch.share.maxClaimed = min(fixedPrefetch+inCalls+ch.prefetch.jobs, b.size)
 	}
 }
 
@@ -107,12 +125,12 @@ func newShare(cfg Config, cc ChannelConfig) share {
 // unusedShare is the unclaimed part of a channel's share of the batch.
 func (ch *channelState) unusedShare() int { return max(0, ch.share.minClaimed-ch.claimed) }
 
-// divideLocked offers each channel that may have due jobs its own part of the batch. The rest is offered to the channels with a
+// divide offers each channel that may have due jobs its own part of the batch. The rest is offered to the channels with a
 // backlog, or to all if none has one. use returns how much of an offer it took.
-func (cj *claimedJobs) divideLocked(use func(ch *channelState, limit int) int) {
-	spare := cj.batch - len(cj.all) - cj.reservedCapacity
+func (b *claimBatch) divide(use func(ch *channelState, limit int) int) {
+	spare := b.free()
 	var wanting, busy []*channelState
-	for _, ch := range cj.channels {
+	for _, ch := range b.channels {
 		spare -= ch.unusedShare()
 		if ch.stuck() || (!ch.mayHaveDue() && len(ch.sync.probes) == 0) {
 			continue
@@ -139,10 +157,10 @@ func (cj *claimedJobs) divideLocked(use func(ch *channelState, limit int) int) {
 	}
 }
 
-// capacityForLocked returns how many more jobs ch can hold without using other channels' reserved shares.
-func (cj *claimedJobs) capacityForLocked(ch *channelState) int {
-	capacity := cj.batch - len(cj.all) - cj.reservedCapacity
-	for _, other := range cj.channels {
+// capacityFor returns how many more jobs ch can hold without using other channels' reserved shares.
+func (b *claimBatch) capacityFor(ch *channelState) int {
+	capacity := b.free()
+	for _, other := range b.channels {
 		if other != ch {
 			capacity -= other.unusedShare()
 		}
@@ -159,23 +177,6 @@ func (ch *channelState) turnover(free int, now time.Time) int {
 	return int(min(time.Duration(len(ch.slots)-ch.slow+free)*horizon/took, unlimited))
 }
 
-// obtainableSlotsLocked returns the slots that ch can get for a priority: the free ones, or one that another channel is about
-// to free and would otherwise fill again from its own waiting jobs.
-func (cj *claimedJobs) obtainableSlotsLocked(ch *channelState, priority int, now time.Time) int {
-	if free := cj.freeSlotsForLocked(ch, priority, now).general; free > 0 {
-		return free
-	}
-	if len(ch.slots) >= min(ch.share.maxRunning, cj.fairShareLocked(ch, priority, now)) {
-		return 0
-	}
-	for _, o := range cj.channels {
-		if top := o.top(); o != ch && top > 0 && cmp.Or(priority-top, len(o.slots)-len(ch.slots)) > 0 && o.turnover(0, now) > 0 {
-			return 1
-		}
-	}
-	return 0
-}
-
 // allowance is how many more jobs of one priority a channel can start within the horizon.
 type allowance struct {
 	channel  *channelState
@@ -187,8 +188,8 @@ type allowance struct {
 	budgets  map[*provider]*breaker.Budget
 }
 
-func (cj *claimedJobs) allowanceLocked(ch *channelState, priority int, now time.Time) *allowance {
-	free := cj.obtainableSlotsLocked(ch, priority, now)
+func newAllowance(slots *slotPool, ch *channelState, priority int, now time.Time) *allowance {
+	free := slots.obtainable(ch, priority, now)
 	a := &allowance{channel: ch, priority: priority, now: now, slow: ch.slowCapacity(priority, free, now) * ch.perCall()}
 	a.want = min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now)) * ch.perCall()
 	a.capacity = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
@@ -243,7 +244,7 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 		}
 		if target.Restricted && !j.stopped() {
 			if allowances[j.Priority] == nil {
-				allowances[j.Priority] = cj.allowanceLocked(ch, int(j.Priority), now)
+				allowances[j.Priority] = newAllowance(&cj.slots, ch, int(j.Priority), now)
 			}
 			old, hooks := store.SplitScope(j.scope())
 			if scope := ch.restrictedScope(j, target, now); len(scope) > len(old) || (scope != "" && store.IsGroupSubqueue(old)) {
@@ -298,7 +299,7 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 				j.provider.breaker.RecordLatency(&call, false)
 			}
 		}
-		ch.overdraft.update(ch.slow, max(len(ch.slots)+cj.freeSlotsForLocked(ch, low, now).general, 1), now)
+		ch.overdraft.update(ch.slow, max(len(ch.slots)+cj.slots.freeFor(ch, low, now).general, 1), now)
 		for _, p := range ch.providers {
 			p.breaker.Tick(now)
 		}

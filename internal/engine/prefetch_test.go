@@ -23,20 +23,20 @@ func TestBatchFollowsThroughput(t *testing.T) {
 		cj.plan(now, true)
 	}
 	delivered(50)
-	require.Equal(t, 200, cj.batch)
+	require.Equal(t, 200, cj.batch.size)
 	delivered(950)
-	require.Equal(t, 2100, cj.batch)
+	require.Equal(t, 2100, cj.batch.size)
 	require.Equal(t, 2100, cj.byChannel["A"].share.maxClaimed)
 	require.Equal(t, 100, cj.byChannel["B"].share.maxClaimed, "a slow channel must not keep jobs from other workers")
 	delivered(100_000)
-	require.Equal(t, 10_000, cj.batch)
+	require.Equal(t, 10_000, cj.batch.size)
 
 	now = now.Add(shrinkAfter / 2)
 	delivered(0)
-	require.Equal(t, 10_000, cj.batch, "deliveries may end in bursts")
+	require.Equal(t, 10_000, cj.batch.size, "deliveries may end in bursts")
 	now = now.Add(shrinkAfter)
 	delivered(0)
-	require.Equal(t, 100, cj.batch)
+	require.Equal(t, 100, cj.batch.size)
 }
 
 func TestConfiguredBatchSizeIsFixed(t *testing.T) {
@@ -50,7 +50,7 @@ func TestConfiguredBatchSizeIsFixed(t *testing.T) {
 		cj.channels[0].deliveries.add(now)
 	}
 	cj.plan(now, true)
-	require.Equal(t, 100, cj.batch)
+	require.Equal(t, 100, cj.batch.size)
 }
 
 func TestLargeConfiguredBatchIsFilledOnlyAtHighThroughput(t *testing.T) {
@@ -72,9 +72,9 @@ func TestLargeConfiguredBatchAllowsConcurrentCallsOfASlowHook(t *testing.T) {
 	ch, now := cj.channels[0], time.Now()
 	ch.hooks = store.HookResolve
 	ch.priorities[low].hooks = hookState{calls: 1, unreserved: maxTargets, slow: true}
-	cj.fitBatchLocked(now)
+	cj.batch.fit(now)
 	withUsers := &partition{DuePartition: store.DuePartition{Partition: store.Partition{Subqueue: store.HookResolve.AppendTo("")}}}
-	require.True(t, cj.allowanceLocked(ch, low, now).allowsHooks(withUsers))
+	require.True(t, newAllowance(&cj.slots, ch, low, now).allowsHooks(withUsers))
 }
 
 // No channel takes the whole batch or all slots, however many there are.

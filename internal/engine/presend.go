@@ -247,7 +247,7 @@ func (cj *claimedJobs) addAllButItems(now time.Time) (surplus []*Job) {
 	defer cj.mu.Unlock()
 	for _, ch := range cj.channels {
 		if jobs := slices.DeleteFunc(slices.Clone(ch.checking), (*Job).isDigestItem); len(jobs) > 0 {
-			cj.reserveCapacityLocked(ch, -len(jobs))
+			cj.batch.reserve(ch, -len(jobs))
 			ch.checking = digestItems(ch.checking)
 			surplus = append(surplus, cj.addLocked(ch, jobs, now)...)
 		}

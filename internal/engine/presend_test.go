@@ -33,7 +33,7 @@ func TestStoppedBacklogIsClaimedAndRecordedInSmallSteps(t *testing.T) {
 	require.Len(t, plans, 1)
 	require.Greater(t, plans[0].Limit, 200, "the claim must grow to reach the jobs behind the backlog")
 	require.Less(t, plans[0].Limit, 500)
-	require.Less(t, cj.batch, 1000)
+	require.Less(t, cj.batch.size, 1000)
 }
 
 // passingCheck passes every job without a quota.
@@ -72,12 +72,12 @@ func TestJobsBeingCheckedKeepTheirPlace(t *testing.T) {
 	require.Equal(t, overlapFrom, ch.claimed)
 	require.False(t, cj.canStartPromptlyLocked(ch, 1, now), "a handoff must not overtake them")
 	for priority, ahead := range map[int]int{low: overlapFrom, normal: overlapFrom, high: 0} {
-		a := cj.allowanceLocked(ch, priority, now)
+		a := newAllowance(&cj.slots, ch, priority, now)
 		require.Equal(t, ahead, a.want-a.capacity, "priority %d", priority)
 	}
 
 	require.Empty(t, cj.addChecked(now))
-	require.Zero(t, cj.reservedCapacity)
+	require.Zero(t, cj.batch.reserved)
 	require.Equal(t, jobs, cj.takeWaiting())
 }
 

@@ -114,10 +114,10 @@ func (cj *claimedJobs) canProbeLocked(ch *channelState, partition store.Candidat
 
 func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candidate, now time.Time) bool {
 	priority := int(partition.Priority)
-	if priority == high && cj.freeSlotsForLocked(ch, high, now).high > 0 {
+	if priority == high && cj.slots.freeFor(ch, high, now).high > 0 {
 		return true
 	}
-	free := cj.obtainableSlotsLocked(ch, priority, now)
+	free := cj.slots.obtainable(ch, priority, now)
 	slow := ch.partitionTarget(breaker.TraitsOfPartition(partition.Partition), partition.Partition, priority, now).Slow
 	return free+ch.turnover(0, now) > 0 && (!slow || ch.slowCapacity(priority, free, now) > 0)
 }

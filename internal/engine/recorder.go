@@ -84,7 +84,7 @@ func (cj *claimedJobs) expectsMore(queued []outcome) bool {
 	defer cj.mu.Unlock()
 	for i := range queued {
 		ch := queued[i].job.channel
-		if queued[i].kind != sent || len(queued) >= min(maxGathered, min(cj.batch-cj.concurrency, ch.share.maxClaimed)/3) ||
+		if queued[i].kind != sent || len(queued) >= min(maxGathered, min(cj.batch.size-cj.slots.concurrency, ch.share.maxClaimed)/3) ||
 			!slices.ContainsFunc(ch.slots, func(j *Job) bool { return !j.slow && !j.concluded.Load() }) {
 			return false
 		}

@@ -216,7 +216,7 @@ func (e *Engine) watch(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-e.jobs.busy:
+		case <-e.jobs.slots.busy:
 		}
 		for e.jobs.anyActive() && ctx.Err() == nil {
 			timing.Sleep(ctx, watchEvery)

@@ -240,7 +240,7 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	}
 	jobs, backlog := ch.waiting, 0
 	for p := high; p >= low && backlog < chunk; p-- {
-		a := cj.allowanceLocked(ch, p, now)
+		a := newAllowance(&cj.slots, ch, p, now)
 		a.capacity = 1
 		for _, t := range a.nextTenants(false) {
 			for _, part := range t.partitions {
@@ -248,12 +248,12 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 			}
 		}
 	}
-	free := cj.obtainableSlotsLocked(ch, max(ch.top(), ch.backlog, low), now)
+	free := cj.slots.obtainable(ch, max(ch.top(), ch.backlog, low), now)
 	// While hanging calls fill the slots, no starts are reserved, and the claim must still look for a HIGH job.
 	ch.sendRate.reserveFirst = backlog > 0 && free+ch.turnover(free, now) > 0
 	within = horizon
 	if ch.top() == high || ch.priorities[high].partitions.len() > 0 {
-		free = max(free, cj.freeSlotsForLocked(ch, high, now).high)
+		free = max(free, cj.slots.freeFor(ch, high, now).high)
 	}
 	if ch.priorities[high].waiting > reserved {
 		within = maxWait

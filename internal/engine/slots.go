@@ -22,26 +22,36 @@ const (
 	maxCompared = 16
 )
 
+// slotPool counts the worker's slots, and decides which waiting job gets a free one. A job has its slot from the moment it
+// is chosen until its call ends.
+type slotPool struct {
+	channels    []*channelState // see claimedJobs.channels
+	concurrency int
+	lowShare    float64       // see Config.LowShare
+	active      int           // slots in use
+	busy        chan struct{} // capacity 1; wakes the watchdog when the first slot is taken
+}
+
 // freeSlots counts the slots that a channel may take: any of its jobs, and a job that qualifies for the HIGH slot.
 type freeSlots struct{ general, high int }
 
-func (cj *claimedJobs) freeSlotsForLocked(ch *channelState, priority int, now time.Time) freeSlots {
-	worker, own := cj.concurrency-cj.active, ch.share.maxRunning-len(ch.slots)
+func (s *slotPool) freeFor(ch *channelState, priority int, now time.Time) freeSlots {
+	worker, own := s.concurrency-s.active, ch.share.maxRunning-len(ch.slots)
 	guaranteed, inUse := min(worker, ch.share.minRunning-len(ch.slots)), false
-	for _, o := range cj.channels {
+	for _, o := range s.channels {
 		inUse = inUse || o.highInUse(now)
 		if o != ch {
 			worker -= max(0, o.share.minRunning-len(o.slots))
 		}
 	}
 	forHigh := min(worker, own)
-	if ch.highSlot && inUse && cj.concurrency >= minHighSlotConcurrency {
+	if ch.highSlot && inUse && s.concurrency >= minHighSlotConcurrency {
 		worker--
 	}
 	if ch.highSlot && ch.share.maxRunning >= minHighSlotConcurrency && ch.highInUse(now) {
 		own--
 	}
-	general := min(worker, own, cj.fairShareLocked(ch, priority, now)-len(ch.slots))
+	general := min(worker, own, s.fairShare(ch, priority, now)-len(ch.slots))
 	return freeSlots{general: max(general, guaranteed, 0), high: max(forHigh, guaranteed, 0)}
 }
 
@@ -49,11 +59,11 @@ func (ch *channelState) highInUse(now time.Time) bool {
 	return !ch.highSeenAt.IsZero() && now.Sub(ch.highSeenAt) < keepHighSlotFor
 }
 
-// fairShareLocked returns how many slots ch may hold while faster channels have a backlog. Without this limit, it would keep
+// fairShare returns how many slots ch may hold while faster channels have a backlog. Without this limit, it would keep
 // every slot that they leave free for a moment between two claims.
-func (cj *claimedJobs) fairShareLocked(ch *channelState, priority int, now time.Time) int {
+func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int {
 	rivals, need := 0, 0
-	for _, o := range cj.channels {
+	for _, o := range s.channels {
 		if o == ch || o.backlog < priority || o.stuck() {
 			continue
 		}
@@ -63,7 +73,24 @@ func (cj *claimedJobs) fairShareLocked(ch *channelState, priority int, now time.
 			need += min(o.share.maxRunning, o.sendRate.slotsNeeded(theirs))
 		}
 	}
-	return cj.concurrency - min(need, cj.concurrency*rivals/(rivals+1))
+	return s.concurrency - min(need, s.concurrency*rivals/(rivals+1))
+}
+
+// obtainable returns the slots that ch can get for a priority: the free ones, or one that another channel is about
+// to free and would otherwise fill again from its own waiting jobs.
+func (s *slotPool) obtainable(ch *channelState, priority int, now time.Time) int {
+	if free := s.freeFor(ch, priority, now).general; free > 0 {
+		return free
+	}
+	if len(ch.slots) >= min(ch.share.maxRunning, s.fairShare(ch, priority, now)) {
+		return 0
+	}
+	for _, o := range s.channels {
+		if top := o.top(); o != ch && top > 0 && cmp.Or(priority-top, len(o.slots)-len(ch.slots)) > 0 && o.turnover(0, now) > 0 {
+			return 1
+		}
+	}
+	return 0
 }
 
 // slowCapacity returns how many more slow calls ch may have if it gets free more slots.
@@ -97,48 +124,35 @@ func (o *overdraft) update(slow, capacity int, now time.Time) {
 	o.owed, o.at = min(max(o.owed+passed*time.Duration(2*slow-capacity)/time.Duration(capacity), 0), maxOverdraft), now
 }
 
-// next takes the job to start now, if there is one and a slot for it. direct is true if it can skip the starter.
-func (cj *claimedJobs) next(now time.Time) (j *Job, direct bool) {
-	cj.mu.Lock()
-	defer cj.mu.Unlock()
-	return cj.takeNextLocked(now)
-}
-
-func (cj *claimedJobs) takeNextLocked(now time.Time) (best *Job, direct bool) {
-	if cj.draining || cj.active >= cj.concurrency {
-		return nil, false
+// choose returns the job that should start next, or nil if none may.
+func (s *slotPool) choose(memory *payloadMemory, now time.Time) (best *Job) {
+	if s.active >= s.concurrency {
+		return nil
 	}
-	for _, ch := range cj.channels {
+	for _, ch := range s.channels {
 		if ch.waiting == 0 || ch.stuck() || !ch.sendRate.ready(now) {
 			continue
 		}
 		var j *Job
 		for p := ch.top(); p >= low && j == nil; p-- {
-			j = cj.chooseLocked(ch, p, now)
+			j = s.chooseIn(ch, p, memory, now)
 		}
 		if j != nil && (best == nil || cmp.Or(cmp.Compare(best.Priority, j.Priority), len(ch.slots)-len(best.channel.slots)) < 0) {
 			best = j
 		}
 	}
-	if best == nil {
-		return nil, false
+	if best != nil && s.lowShare > 0 {
+		best = s.shareWithLower(best, memory, now)
 	}
-	if cj.lowShare > 0 {
-		best = cj.shareWithLowerLocked(best, now)
-	}
-	cj.takeSlotLocked(best, now)
-	if direct = !best.needsStarterLocked(now); direct {
-		best.beginLocked(now)
-	}
-	return best, direct
+	return best
 }
 
-// chooseLocked returns the job of one channel and priority that should start next, or nil if none may.
-func (cj *claimedJobs) chooseLocked(ch *channelState, priority int, now time.Time) (best *Job) {
+// chooseIn returns the job of one channel and priority that should start next, or nil if none may.
+func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemory, now time.Time) (best *Job) {
 	if ch.priorities[priority].waiting == 0 {
 		return nil
 	}
-	free, compared := cj.freeSlotsForLocked(ch, priority, now), 0
+	free, compared := s.freeFor(ch, priority, now), 0
 	if free.high == 0 || (free.general == 0 && priority < high) {
 		return nil
 	}
@@ -146,7 +160,7 @@ func (cj *claimedJobs) chooseLocked(ch *channelState, priority int, now time.Tim
 		j := q.front()
 		target := ch.targetOf(j, now)
 		needsHighSlot := free.general == 0 || (target.Slow && ch.slowCapacity(priority, free.general, now) <= 0)
-		if target.Open || target.Wait || !cj.memory.admits(j) || (needsHighSlot && !ch.qualifiesForHighSlot(j, target)) {
+		if target.Open || target.Wait || !memory.admits(j) || (needsHighSlot && !ch.qualifiesForHighSlot(j, target)) {
 			continue
 		}
 		j.slow = target.Slow
@@ -184,13 +198,13 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 	return true
 }
 
-// shareWithLowerLocked returns j, or a job of a lower priority if j's priority owes it a start. Only a priority's own backlog
+// shareWithLower returns j, or a job of a lower priority if j's priority owes it a start. Only a priority's own backlog
 // runs up such a debt, so a single HIGH job never waits for it.
-func (cj *claimedJobs) shareWithLowerLocked(j *Job, now time.Time) *Job {
+func (s *slotPool) shareWithLower(j *Job, memory *payloadMemory, now time.Time) *Job {
 	ch := j.channel
 	if ch.priorities[j.Priority].credit >= 1 {
 		for _, p := range ch.lower(int(j.Priority)) {
-			if lower := cj.chooseLocked(ch, p, now); lower != nil {
+			if lower := s.chooseIn(ch, p, memory, now); lower != nil {
 				j = lower
 				break
 			}
@@ -199,9 +213,9 @@ func (cj *claimedJobs) shareWithLowerLocked(j *Job, now time.Time) *Job {
 	for p := int(j.Priority) + 1; p <= high; p++ {
 		ch.priorities[p].credit = max(ch.priorities[p].credit-1, -1)
 	}
-	ps, earned := &ch.priorities[j.Priority], cj.lowShare/(1-cj.lowShare)
+	ps, earned := &ch.priorities[j.Priority], s.lowShare/(1-s.lowShare)
 	if ps.waiting > 1 || ps.filled {
-		ps.credit = min(ps.credit+earned, 1+earned+cj.lowShare*float64(ps.waiting))
+		ps.credit = min(ps.credit+earned, 1+earned+s.lowShare*float64(ps.waiting))
 	} else {
 		ps.credit = 0
 	}
@@ -219,11 +233,9 @@ func (ch *channelState) lower(priority int) []int {
 	return []int{normal, low}
 }
 
-func (cj *claimedJobs) takeSlotLocked(j *Job, now time.Time) {
-	ch, q := j.channel, j.queue
-	j.assign(ch.targetOf(j, now).provider)
-	ch.take(j)
-	cj.memory.take(j)
+// take gives a slot to j, and counts its start against the rates and the breaker.
+func (s *slotPool) take(j *Job, now time.Time) {
+	ch := j.channel
 	if len(ch.slots) == ch.slow {
 		ch.latency.progress = now
 	}
@@ -235,33 +247,22 @@ func (cj *claimedJobs) takeSlotLocked(j *Job, now time.Time) {
 	if j.slow {
 		ch.slow++
 	}
-	if cj.active++; cj.active == 1 {
-		signal(cj.busy)
+	if s.active++; s.active == 1 {
+		signal(s.busy)
 	}
 	ch.sync.startsSinceProbe++
 	ch.sendRate.take(now)
 	j.provider.running++
 	j.provider.sendRate.take(now)
 	j.provider.breaker.Acquire(j.traits, now)
-	if j.provider.Batching.Max > 1 {
-		cj.fillBatchLocked(j, q, now)
-	}
-	moveToEnd(cj.channels, ch)
 }
 
-func (cj *claimedJobs) returnSlotLocked(j *Job) {
-	cj.memory.release(j)
-	ch, called := j.channel, j.state == running
-	j.state = ended
-	if c := j.batch; c != nil {
-		c.called = c.called || called
-		if c.active--; c.active > 0 {
-			return
-		}
-		j, called = c.jobs[0], c.called
-	}
+// release frees the slot that j took. If no call was made, the rates get their start back.
+func (s *slotPool) release(j *Job, called bool) {
+	ch := j.channel
 	last := ch.slots[len(ch.slots)-1]
-	ch.slots[j.slot], last.slot = last, j.slot
+	ch.slots[j.slot] = last
+	last.slot = j.slot
 	ch.slots = slices.Delete(ch.slots, len(ch.slots)-1, len(ch.slots))
 	j.provider.running--
 	j.load.running--
@@ -273,7 +274,58 @@ func (cj *claimedJobs) returnSlotLocked(j *Job) {
 		j.provider.sendRate.refund()
 	}
 	j.provider.breaker.Release(j.traits, j.slotAt, called)
-	if cj.active--; cj.draining && cj.active == 0 {
+	s.active--
+}
+
+// next takes the job to start now, if there is one and a slot for it. direct is true if it can skip the starter.
+func (cj *claimedJobs) next(now time.Time) (j *Job, direct bool) {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	return cj.takeNextLocked(now)
+}
+
+func (cj *claimedJobs) takeNextLocked(now time.Time) (j *Job, direct bool) {
+	if cj.draining {
+		return nil, false
+	}
+	if j = cj.slots.choose(&cj.memory, now); j == nil {
+		return nil, false
+	}
+	cj.takeSlotLocked(j, now)
+	if direct = !j.needsStarterLocked(now); direct {
+		j.beginLocked(now)
+	}
+	return j, direct
+}
+
+// takeSlotLocked gives a waiting job its provider, its memory and a slot. Its channel goes to the end of the round.
+func (cj *claimedJobs) takeSlotLocked(j *Job, now time.Time) {
+	ch, q := j.channel, j.queue
+	j.assign(ch.targetOf(j, now).provider)
+	ch.take(j)
+	cj.memory.take(j)
+	cj.slots.take(j, now)
+	if j.provider.Batching.Max > 1 {
+		cj.fillBatchLocked(j, q, now)
+	}
+	moveToEnd(cj.channels, ch)
+}
+
+// returnSlotLocked ends j's use of its memory and its slot. A shared slot comes free when its last job returns it.
+func (cj *claimedJobs) returnSlotLocked(j *Job) {
+	cj.memory.release(j)
+	called := j.state == running
+	j.state = ended
+	if call := j.batch; call != nil {
+		call.called = call.called || called
+		if call.active--; call.active > 0 {
+			return
+		}
+		j = call.jobs[0]
+		called = call.called
+	}
+	cj.slots.release(j, called)
+	if cj.draining && cj.slots.active == 0 {
 		close(cj.idle)
 	}
 }
@@ -354,7 +406,7 @@ func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time)
 		return
 	}
 	p.perCall = max(p.Batching.Max*batchBytesPerJob/max(j.packedBytes(), batchBytesPerJob), 1)
-	size := min(p.Batching.Max, (cj.capacityForLocked(ch)+cj.reservedCapacity+ch.waiting-(cj.concurrency-cj.active)+1)/2)
+	size := min(p.Batching.Max, (cj.batch.capacityFor(ch)+cj.batch.reserved+ch.waiting-(cj.slots.concurrency-cj.slots.active)+1)/2)
 	c, bytesLeft := &batchCall{jobs: []*Job{j}}, p.Batching.Max*batchBytesPerJob-j.packedBytes()
 	for _, o := range slices.Clone(q.first(2 * size)) {
 		if len(c.jobs) < size && !restricted(o) && o.packedBytes() <= bytesLeft && cj.memory.hasSpare(o) && accepts(o) {
