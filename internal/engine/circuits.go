@@ -42,7 +42,8 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerU
 		}
 		v.Verdict = j.provider.breaker.Failed(&call, f)
 	}
-	v.events, v.surplus = ch.circuitEvents(j.provider), cj.recheckLocked(ch, now)
+	v.events = ch.circuitEvents(j.provider)
+	v.surplus = cj.recheckLocked(ch, now)
 	return v
 }
 

@@ -19,8 +19,8 @@ import (
 // of claimedJobs take mu themselves if they need it.
 //
 // The same lock guards the types that are reachable only through claimedJobs: its parts below, channelState, priorityState,
-// partitionSet, provider and whatever they contain. All their methods need it, so their names have no suffix. Only atomic
-// fields, fields that never change and fields that only the claimer uses are accessed without it.
+// partitionSet, provider and whatever they contain. Their methods expect it, and have no suffix. Only atomic fields,
+// fields that never change and fields that only the claimer uses are accessed without it.
 type claimedJobs struct {
 	mu  sync.Mutex
 	all map[*Job]struct{}

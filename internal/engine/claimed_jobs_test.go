@@ -38,6 +38,25 @@ func jobOf(channel string, priority int16) *Job {
 	return j
 }
 
+// tenantJobs returns n jobs of a tenant, all to one domain.
+func tenantJobs(n int, channel, tenant string, priority int16) []*Job {
+	jobs := make([]*Job, n)
+	for i := range jobs {
+		jobs[i] = jobOf(channel, priority)
+		jobs[i].Tenant = tenant
+		jobs[i].traits = breaker.TraitsOf(tenant, "user@example.com")
+	}
+	return jobs
+}
+
+// startAll returns the jobs that get a slot, in order.
+func startAll(cj *claimedJobs, now time.Time) (started []*Job) {
+	for j, _ := cj.next(now); j != nil; j, _ = cj.next(now) {
+		started = append(started, j)
+	}
+	return started
+}
+
 func TestOnlyProbesPassAnOpenCircuit(t *testing.T) {
 	t.Parallel()
 	cj := newTestJobs(1, 10, ChannelConfig{Channel: "A"}, ChannelConfig{Channel: "B"})

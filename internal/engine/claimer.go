@@ -209,7 +209,8 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 	surplus, filled := c.e.jobs.addClaimed(plans, jobs, lock, time.Now())
 	c.startHookCalls(ctx)
 	if c.short = !filled; c.short && len(jobs) > 0 {
-		c.arrived, c.claimedAt = len(jobs), now
+		c.arrived = len(jobs)
+		c.claimedAt = now
 	} else if c.short && !fullScan {
 		c.alarm.Set(c.fullScan.Next())
 	}

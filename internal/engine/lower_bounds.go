@@ -119,13 +119,15 @@ func (cj *claimedJobs) setLowerBounds(oldest []store.Oldest) (lowered bool) {
 		if !bound.released.IsZero() && bound.released.Before(o.At) {
 			o.At = bound.released
 		}
-		bound.at, lowered = o.At, lowered || o.At.Before(bound.at)
+		lowered = lowered || o.At.Before(bound.at)
+		bound.at = o.At
 	}
 	return lowered
 }
 
 func (cj *claimedJobs) removeLowerBoundsLocked() (had bool) {
-	had, cj.hasLowerBounds = cj.hasLowerBounds, false
+	had = cj.hasLowerBounds
+	cj.hasLowerBounds = false
 	for _, ch := range cj.channels {
 		for p := low; p <= high; p++ {
 			ch.priorities[p].lowerBound.at = time.Time{}

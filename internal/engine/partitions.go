@@ -78,12 +78,14 @@ func (s *partitionSet) add(name store.Partition) *partition {
 	part := s.byName[name]
 	if part == nil {
 		if s.byName == nil {
-			s.byName, s.byTenant = make(map[store.Partition]*partition), make(map[string]*tenantPartitions)
+			s.byName = make(map[store.Partition]*partition)
+			s.byTenant = make(map[string]*tenantPartitions)
 		}
 		t := s.byTenant[name.Tenant]
 		if t == nil {
 			t = &tenantPartitions{name: name.Tenant}
-			t.element, s.byTenant[t.name] = s.round.PushFront(t), t
+			t.element = s.round.PushFront(t)
+			s.byTenant[t.name] = t
 			if s.drained[t.name] > s.reached {
 				s.toEnd(t)
 			}
@@ -93,7 +95,8 @@ func (s *partitionSet) add(name store.Partition) *partition {
 		if name.Subqueue == "" { // in a large fleet, each worker would otherwise serve the tenant's subqueues first
 			at = 0
 		}
-		s.byName[name], t.partitions = part, slices.Insert(t.partitions, at, part)
+		s.byName[name] = part
+		t.partitions = slices.Insert(t.partitions, at, part)
 	}
 	part.seen = s.scans
 	return part
@@ -122,7 +125,8 @@ func (s *partitionSet) served(part *partition, jobs int, filled bool) {
 
 func (s *partitionSet) toEnd(t *tenantPartitions) {
 	s.turns++
-	s.reached, t.turn = max(s.reached, t.turn), s.turns
+	s.reached = max(s.reached, t.turn)
+	t.turn = s.turns
 	s.round.MoveToBack(t.element)
 }
 
@@ -194,7 +198,8 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 		partitions.sweep(partitions.scans)
 	}
 	if partitions.len() == 0 && partitions.resumeAt == nil {
-		ps.filled, ps.credit = false, 0
+		ps.filled = false
+		ps.credit = 0
 	}
 	// A fast partition needs a slot before its jobs can be claimed and counted as demand.
 	if ch := scan.channel; ch.slow > 0 && slices.ContainsFunc(found.Partitions, func(due store.DuePartition) bool {
@@ -203,7 +208,8 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 		ps.demand.note(len(ch.slots)-ch.slow+1, now)
 	}
 	took := min(partitions.took, now.Sub(sent)) // one slow scan must not delay the next
-	partitions.took, partitions.scannedAt = now.Sub(sent), now
+	partitions.took = now.Sub(sent)
+	partitions.scannedAt = now
 	partitions.scanAfter = now.Add(max(min((partitionScanShare-1)*took, maxPartitionScanGap), minPartitionScanGap, took))
 }
 
@@ -248,7 +254,8 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 
 // rewind makes the next claim find a job that was released to its old place.
 func (ch *channelState) rewind(j *Job) {
-	ps, cursor := &ch.priorities[j.Priority], j.cursor().Before()
+	ps := &ch.priorities[j.Priority]
+	cursor := j.cursor().Before()
 	ps.lowerBound.lower(cursor.At)
 	part := ps.partitions.add(j.partition())
 	if part.cursor.After(cursor) {
@@ -299,7 +306,8 @@ func (c *claimer) findNewest(ctx context.Context, ch *channelState) error {
 	defer cj.mu.Unlock()
 	ps := &ch.priorities[priority]
 	ps.newest = append(ch.pickNewest(part, candidates, time.Now()), ps.newest...)
-	ps.newest, part.searched = ps.newest[:min(len(ps.newest), maxNewest)], part.Newest
+	ps.newest = ps.newest[:min(len(ps.newest), maxNewest)]
+	part.searched = part.Newest
 	return nil
 }
 
@@ -315,7 +323,8 @@ func (ch *channelState) pickNewest(part *partition, sorted []store.Candidate, no
 		if job.Tried || target.Open || job.At.Equal(batch) || !job.At.After(part.searched) || (target.Ineffective && now.Before(ch.sync.bypassAt)) {
 			continue
 		}
-		batch, picked = job.At, append(picked, job.Range())
+		batch = job.At
+		picked = append(picked, job.Range())
 		if target.Ineffective {
 			ch.sync.bypassAt = now.Add(bypassEvery)
 		}
@@ -357,6 +366,7 @@ func (p *channelPlan) addNewest(ps *priorityState) bool {
 	p.newest = true
 	p.Ranges = ps.newest[:1]
 	p.Limit = 1
-	ps.newest, ps.tookNewest = ps.newest[1:], true
+	ps.newest = ps.newest[1:]
+	ps.tookNewest = true
 	return true
 }

@@ -9,6 +9,22 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
+// A plan says which jobs the next claim asks for. Take a worker with 10 slots and a batch of 100 jobs, whose calls take
+// 250 ms. Tenants A, B and C each have a backlog of NORMAL emails. The worker is sending 9 of A's, and 3 more are waiting.
+// Its tenth slot is kept for its other channel, SMS, which is idle.
+//
+//  1. Channels (claimBatch.divide). Half of the batch is reserved, 25 jobs for each channel. The other 50 go to the channel
+//     with a backlog. SMS may therefore claim 25 jobs, and EMAIL 63, because it already has 12.
+//  2. Time (newAllowance). A channel claims only what it can start within the horizon of 500 ms. Each slot makes two calls
+//     in that time, so EMAIL wants 18 jobs. SMS wants 3, because its slot is also free now.
+//  3. Priorities (planPriorities). EMAIL asks for 18 HIGH jobs, since those would start before the 3 that are waiting. It
+//     asks for 15 NORMAL jobs, since those would start after them. It asks for no LOW job while NORMAL has a backlog.
+//  4. Tenants (setQuotas). The 15 new and the 3 waiting NORMAL jobs make 6 for each tenant. B and C get 6 each, and A gets 3.
+//     A is listed last, because it is the busiest.
+//
+// EMAIL's plan is thus 18 HIGH jobs, 6 of B, 6 of C and 3 of A, but at most 18 jobs in all. The statement reads these ranges
+// in order, so HIGH jobs displace A's first. TestPlanExample checks these numbers.
+
 const (
 	// claimSize bounds a claim, because other workers wait for its lock.
 	claimSize = 2000
@@ -24,10 +40,10 @@ const (
 type channelPlan struct {
 	store.Lane
 	channel  *channelState
-	fullScan bool // ignore the cursors, to find jobs that committed late
-	probe    *probe
-	newest   bool // see findNewest
-	serial   bool // see overlaps
+	fullScan bool   // ignore the cursors, to find jobs that committed late
+	probe    *probe // set if it claims only the jobs for a probe
+	newest   bool   // it claims only a job from the end of a partition; see findNewest
+	serial   bool   // its jobs must pass the pre-send checks before the next claim; see overlaps
 }
 
 // plan decides what to claim and reserves capacity for it. Every plan must be passed to addClaimed or claimFailed.
@@ -44,7 +60,8 @@ func (cj *claimedJobs) plan(now time.Time, fullScan bool) (plans []channelPlan) 
 		if p.Limit == 0 {
 			return 0
 		}
-		p.Signals, ch.lastClaim = ch.sync.readSignals(now), now
+		p.Signals = ch.sync.readSignals(now)
+		ch.lastClaim = now
 		cj.batch.reserve(ch, p.Limit)
 		plans = append(plans, p)
 		return p.Limit
@@ -59,16 +76,17 @@ type planner struct {
 	lowShare float64 // see Config.LowShare
 }
 
+// planChannel fills p with ranges for at most limit jobs. It leaves p.Limit at 0 if the channel should not claim now.
 func (pl *planner) planChannel(p *channelPlan, limit int, now time.Time) {
 	ch := p.channel
 	if len(ch.sync.probes) > 0 {
-		p.probe, ch.sync.probes = ch.sync.probes[0], ch.sync.probes[1:]
-		p.Ranges, p.Limit = []store.Range{p.probe.Range}, min(p.probe.Limit, limit)
+		p.probe = ch.sync.probes[0]
+		ch.sync.probes = ch.sync.probes[1:]
+		p.Ranges = []store.Range{p.probe.Range}
+		p.Limit = min(p.probe.Limit, limit)
 		return
 	}
-	// Claim in batches, not job by job as capacity comes free, but often enough to find a HIGH job.
-	if a := newAllowance(pl.slots, ch, max(ch.top(), low), now); a.capacity < a.want && now.Sub(ch.lastClaim) < min(pl.poll, rateWindow) &&
-		min(limit, a.capacity) < min(claimSize, (min(ch.share.maxClaimed, a.want)+1)/2) {
+	if pl.tooEarly(ch, limit, now) {
 		return
 	}
 	if pl.lowShare > 0 && pl.planLowShare(p, limit, now) {
@@ -77,58 +95,76 @@ func (pl *planner) planChannel(p *channelPlan, limit int, now time.Time) {
 	pl.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance { return newAllowance(pl.slots, ch, priority, now) })
 }
 
-// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition: if those
-// partitions run short, the capacity belongs to that priority's other partitions.
+// tooEarly reports whether ch should wait until it can claim half of the jobs that it wants. That avoids a claim for each job
+// that ends. The wait is short, because the next claim may find a HIGH job.
+func (pl *planner) tooEarly(ch *channelState, limit int, now time.Time) bool {
+	a := newAllowance(pl.slots, ch, max(ch.top(), low), now)
+	hasJobs := a.capacity < a.want
+	claimedRecently := now.Sub(ch.lastClaim) < min(pl.poll, rateWindow)
+	half := min(claimSize, (min(ch.share.maxClaimed, a.want)+1)/2)
+	return hasJobs && claimedRecently && min(limit, a.capacity) < half
+}
+
+// planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition. If the
+// listed partitions run short, the capacity belongs to that priority's other partitions, and not to a lower priority.
 func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
-	ch, expectsJobs := p.channel, false
+	ch := p.channel
+	expectsJobs := false // from any range so far
 	for _, priority := range priorities {
-		a, ps := allow(priority), &ch.priorities[priority]
-		forHighSlot := a.capacity <= 0 && priority == high && pl.highSlotIsFree(a)
+		ps := &ch.priorities[priority]
+		allowed := allow(priority)
+		// A channel without capacity still looks for a job that can take the HIGH slot.
+		forHighSlot := allowed.capacity <= 0 && priority == high && pl.highSlotIsFree(allowed)
 		if forHighSlot {
-			a.capacity, a.slow = 1, 0
+			allowed.capacity = 1
+			allowed.slow = 0
 		}
-		a.capacity = min(max(a.capacity, 0), limit)
-		if a.capacity > 0 && !expectsJobs && p.addNewest(ps) {
+		allowed.capacity = min(max(allowed.capacity, 0), limit)
+		if allowed.capacity > 0 && !expectsJobs && p.addNewest(ps) {
 			return
 		}
 		if ch.byPartition(priority) {
-			if p.addPartitions(a, limit, forHighSlot) {
+			if p.addPartitions(allowed, limit, forHighSlot) {
 				expectsJobs = true
 				break
 			}
-			if a.capacity > 0 && ch.backlog == priority {
+			if allowed.capacity > 0 && ch.backlog == priority { // none of its jobs can start, so it needs no slots
 				ch.backlog = 0
 			}
-		} else if a.capacity > 0 && (!forHighSlot || ps.waiting == 0) {
-			// From here on, a wake-up is newer than what the claim sees.
-			expectsJobs, ps.moreDue = expectsJobs || ps.mayHaveDue(), false
-			a.capacity = min(a.capacity+2*ps.unusable, limit)
-			p.add(store.Range{Priority: int16(priority), Low: ps.cursor, LowSince: ps.cursorAt, Limit: a.capacity})
-			p.Limit = max(p.Limit, a.capacity)
+		} else if allowed.capacity > 0 && (!forHighSlot || ps.waiting == 0) {
+			expectsJobs = expectsJobs || ps.mayHaveDue()
+			ps.moreDue = false // before the claim, so that a wake-up during it is not lost
+			allowed.capacity = min(allowed.capacity+2*ps.unusable, limit)
+			p.add(store.Range{Priority: int16(priority), Low: ps.cursor, LowSince: ps.cursorAt, Limit: allowed.capacity})
+			p.Limit = max(p.Limit, allowed.capacity) // not the sum, because all priorities compete for the same slots
 		}
 	}
 	if !expectsJobs {
-		p.Ranges, p.Limit = nil, 0
+		p.Ranges = nil
+		p.Limit = 0
 	}
 }
 
+// highSlotIsFree reports whether the HIGH slot is free, and few enough HIGH jobs are waiting to look for another.
 func (pl *planner) highSlotIsFree(a *allowance) bool {
 	ch := a.channel
 	free := pl.slots.freeFor(ch, high, a.now)
 	return free.high > free.general && ch.priorities[high].waiting < min(a.want+highExtra, ch.sendRate.within(horizon, a.now))
 }
 
-// planLowShare claims for the priorities below a backlog when they will soon be owed a start.
+// planLowShare claims for the priorities below a backlog when they will soon be owed a start. It reports whether it
+// has planned a claim. See shareWithLower for the debt.
 func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 	ch := p.channel
 	for top := high; top > low; top-- {
 		ps := &ch.priorities[top]
+		// The debt so far, and what the waiting jobs will add to it.
 		owed := int(ps.credit + pl.lowShare/(1-pl.lowShare)*float64(ps.waiting))
 		lower := ch.lower(top)
 		if !ps.filled || owed < 1 || slices.ContainsFunc(lower, func(p int) bool { return ch.priorities[p].waiting > 0 }) {
 			continue
 		}
-		if top < high {
+		if top < high { // a HIGH job must not wait for the next claim
 			lower = slices.Insert(lower, 0, high)
 		}
 		pl.planPriorities(p, lower, limit, func(priority int) *allowance {
@@ -146,6 +182,7 @@ func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 	return false
 }
 
+// add appends a range. In a full scan, it starts from the lower bound instead of its cursor.
 func (p *channelPlan) add(r store.Range) {
 	if p.fullScan {
 		r.Low, r.LowSince = store.Cursor{}, time.Time{}
@@ -156,25 +193,29 @@ func (p *channelPlan) add(r store.Range) {
 
 // tenantTurn is a tenant that may be claimed for.
 type tenantTurn struct {
-	partitions    []*partition
-	load          tenantLoad
-	weight, quota int
+	partitions []*partition // those that may be claimed from
+	load       tenantLoad
+	weight     int
+	quota      int // jobs to ask for; see setQuotas
 }
 
-// addPartitions shares the capacity among the next tenants of the round. It lists more tenants than fit, because other workers
-// may have drained some; the statement stops when it has enough.
+// addPartitions shares the capacity among the next tenants of the round, and each tenant's quota among its partitions. It
+// lists more tenants than fit, because other workers may have drained some. The statement stops when it has enough.
 func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly bool) (added bool) {
-	turns, extra := a.nextTenants(newPartitionsOnly), 0
+	turns := a.nextTenants(newPartitionsOnly)
 	a.setQuotas(turns)
-	for _, t := range turns {
-		quota := t.quota
-		for i, part := range t.partitions {
+	extra := 0 // jobs that are claimed only to reach those behind them
+	for _, turn := range turns {
+		quota := turn.quota
+		for i, part := range turn.partitions {
+			// What a restricted partition cannot use goes to the tenant's remaining ones.
 			target := a.target(part)
-			n := a.take(part.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(t.partitions)-i)))
-			quota = max(quota-n, 0)
-			if n+part.unusable > 0 {
-				p.add(store.Range{Priority: int16(a.priority), Partition: &part.Partition, Low: part.cursor, Limit: n + 2*part.unusable})
-				added, extra = true, extra+2*part.unusable
+			jobs := a.take(part.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(turn.partitions)-i)))
+			quota = max(quota-jobs, 0)
+			if jobs+part.unusable > 0 {
+				p.add(store.Range{Priority: int16(a.priority), Partition: &part.Partition, Low: part.cursor, Limit: jobs + 2*part.unusable})
+				added = true
+				extra += 2 * part.unusable
 			}
 		}
 	}
@@ -185,26 +226,27 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 }
 
 // nextTenants returns the next tenants of the round whose partitions may start a job. With equal weights, the least busy
-// come first.
+// come first. newPartitionsOnly leaves out the partitions that have waiting jobs, which have not qualified for the HIGH slot.
 func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 	ch, ps := a.channel, &a.channel.priorities[a.priority]
 	if a.capacity == 0 && !ch.restricted() {
 		return nil
 	}
-	for t := range ps.partitions.tenants {
-		if ch.tenantCapacity(t.name, a.priority, a.now) == 0 {
+	for tenant := range ps.partitions.tenants {
+		if ch.tenantCapacity(tenant.name, a.priority, a.now) == 0 {
 			continue
 		}
-		next := tenantTurn{weight: ch.limits.Weight(t.name)}
-		for _, part := range t.partitions {
-			if (part.unusable > 0 || (a.capacity > 0 && (!newPartitionsOnly || ps.byPartition[part.Partition] == nil))) && a.allows(part) {
+		next := tenantTurn{weight: ch.limits.Weight(tenant.name)}
+		for _, part := range tenant.partitions {
+			wanted := a.capacity > 0 && (!newPartitionsOnly || ps.byPartition[part.Partition] == nil)
+			if (wanted || part.unusable > 0) && a.allows(part) { // getting past unusable jobs needs no slot
 				next.partitions = append(next.partitions, part)
 			}
 		}
 		if len(next.partitions) == 0 {
 			continue
 		}
-		if load := ch.tenants[t.name]; load != nil {
+		if load := ch.tenants[tenant.name]; load != nil {
 			next.load = *load
 		}
 		if turns = append(turns, next); len(turns) >= min(2*a.capacity+maxCompared, maxTenantsPerClaim) {
@@ -224,6 +266,7 @@ func (a *allowance) target(part *partition) providerTarget {
 	return a.channel.partitionTarget(part.traits, part.Partition, a.priority, a.now)
 }
 
+// allows reports whether part's jobs could start, as far as its pause, its hooks and its provider's restrictions go.
 func (a *allowance) allows(part *partition) bool {
 	target := a.target(part)
 	if a.now.Before(part.pausedUntil) || (target.Slow && a.slow <= 0) || !a.allowsHooks(part) {
@@ -242,24 +285,26 @@ func weighted(turns []tenantTurn) bool {
 // With different weights, it uses deficit round robin, because a single claim may be too small to divide: a tenant stays
 // at the front of the round until it has used up a credit in proportion to its weight.
 func (a *allowance) setQuotas(turns []tenantTurn) {
-	total := a.capacity
+	total := a.capacity // the jobs that will be waiting after the claim
 	weights := 0
 	byWeight := weighted(turns)
-	for _, t := range turns {
-		total, weights = total+t.load.waiting[a.priority], weights+t.weight
+	for _, turn := range turns {
+		total += turn.load.waiting[a.priority]
+		weights += turn.weight
 	}
 	for i := range turns {
-		t := &turns[i]
-		tenant, quota := t.partitions[0].tenant, ceilDiv(total*t.weight, weights)-t.load.waiting[a.priority]
+		turn := &turns[i]
+		tenant := turn.partitions[0].tenant
+		quota := ceilDiv(total*turn.weight, weights) - turn.load.waiting[a.priority]
 		if byWeight {
 			if tenant.credit <= 0 {
-				tenant.credit = ceilDiv(a.capacity, weights) * t.weight
+				tenant.credit = ceilDiv(a.capacity, weights) * turn.weight
 			}
-			quota = min(tenant.credit, quota+t.weight)
+			quota = min(tenant.credit, quota+turn.weight)
 		} else {
 			tenant.credit = 0
 		}
-		t.quota = min(max(quota, 0), a.capacity, a.channel.tenantCapacity(tenant.name, a.priority, a.now))
+		turn.quota = min(max(quota, 0), a.capacity, a.channel.tenantCapacity(tenant.name, a.priority, a.now))
 	}
 }
 
@@ -349,25 +394,30 @@ func (p *channelPlan) rangeResults(jobs []*Job) []rangeResult {
 			got = byPartition[j.storedPartition()]
 		}
 		if got != nil { // nil only if the queue row was edited to disagree with its notification
-			got.jobs, got.last = got.jobs+1, j.cursor()
+			got.jobs++
+			got.last = j.cursor()
 		}
 	}
 	return results
 }
 
-// advance moves the cursors and drops the partitions that have run out.
+// advance moves the cursors and drops the partitions that have run out. It reports whether any range returned all that
+// it was asked for, and so may have more.
 func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled bool) {
-	ch, left := p.channel, p.Limit
+	ch := p.channel
+	left := p.Limit
 	for i, got := range p.rangeResults(jobs) {
 		r := &p.Ranges[i]
-		ps, priority := &ch.priorities[r.Priority], int(r.Priority)
+		priority := int(r.Priority)
+		ps := &ch.priorities[priority]
 		if left == 0 { // the statement did not get this far
 			ps.moreDue = true
 			continue
 		}
 		filled := got.jobs >= min(r.Limit, left)
-		left, anyFilled = left-got.jobs, anyFilled || filled
-		startable := filled
+		left -= got.jobs
+		anyFilled = anyFilled || filled
+		startable := filled // only jobs that a free slot could start count as a backlog
 		if r.Partition == nil {
 			ps.advanceWhole(got, filled, p.fullScan, lockedAt)
 			// A claim that found nothing proves nothing, because the channel may be paused.
@@ -388,10 +438,15 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 	return anyFilled
 }
 
+// advanceWhole notes the result of a range that covered all partitions of a priority.
 func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lockedAt time.Time) {
-	ps.partitions.stale, ps.unusable = ps.partitions.stale || (filled && !ps.filled), 0
-	ps.filled, ps.moreDue = filled, ps.moreDue || filled
-	if !filled {
+	if filled && !ps.filled { // a backlog has begun, and may belong to several tenants
+		ps.partitions.stale = true
+	}
+	ps.unusable = 0
+	ps.filled = filled
+	ps.moreDue = ps.moreDue || filled
+	if !filled { // no partition has due jobs left
 		ps.partitions.sweep(math.MaxInt)
 		ps.newest = nil
 		if ps.waiting == 0 {
@@ -407,13 +462,16 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lo
 	}
 }
 
+// advancePartition notes the result of a range that covered one partition.
 func (ps *priorityState) advancePartition(part *partition, got rangeResult, filled bool) {
-	part.cursor, part.unusable = got.last, 0
+	part.cursor = got.last
+	part.unusable = 0
 	ps.partitions.served(part, got.jobs, filled)
 	if !filled {
 		ps.partitions.remove(part)
 	}
-	ps.filled, ps.moreDue = ps.partitions.len() > 0, true
+	ps.filled = ps.partitions.len() > 0
+	ps.moreDue = true // the claim did not look at the other partitions
 }
 
 // addChecked adds the jobs that addClaimed held back, and returns the jobs to release.

@@ -182,12 +182,14 @@ type allowance struct {
 	channel  *channelState
 	priority int
 	now      time.Time
-	want     int // in all
+	want     int // all starts within the horizon
 	capacity int // want, less the jobs that will start first
-	slow     int
+	slow     int // how many of the jobs may be slow
 	budgets  map[*provider]*breaker.Budget
 }
 
+// newAllowance counts the free slots and those that will come free, and subtracts the jobs of at least the same priority that
+// the worker already has.
 func newAllowance(slots *slotPool, ch *channelState, priority int, now time.Time) *allowance {
 	free := slots.obtainable(ch, priority, now)
 	a := &allowance{channel: ch, priority: priority, now: now, slow: ch.slowCapacity(priority, free, now) * ch.perCall()}
@@ -237,7 +239,8 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 	var allowances [high + 1]*allowance
 	fast := len(ch.slots) - ch.slow
 	for _, j := range jobs {
-		target, fits := ch.targetOf(j, now), !ch.stuck() && !j.stopped()
+		target := ch.targetOf(j, now)
+		fits := !ch.stuck() && !j.stopped()
 		if ch.tenantCapacity(j.Tenant, int(j.Priority), now) == 0 {
 			fits = false
 			ch.priorities[j.Priority].partitions.add(j.partition()) // so that the next claim skips it
@@ -253,7 +256,8 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 			fits = fits && allowances[j.Priority].take(j.traits, target, 1) == 1
 		}
 		if !fits {
-			j.state, surplus = ended, append(surplus, j)
+			j.state = ended
+			surplus = append(surplus, j)
 			continue
 		}
 		ch.push(j)

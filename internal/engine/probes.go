@@ -212,7 +212,8 @@ func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, p
 	defer cj.mu.Unlock()
 	if p := g.choose(candidates, time.Now()); err == nil && p != nil {
 		ch.sync.probes = append(ch.sync.probes, p)
-		ch.sync.startsSinceProbe, ch.sync.probedAt = 0, time.Now()
+		ch.sync.startsSinceProbe = 0
+		ch.sync.probedAt = time.Now()
 	}
 	return err
 }

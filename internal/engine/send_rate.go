@@ -238,7 +238,8 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	if ch.stuck() || chunk == 0 {
 		return 0, 0
 	}
-	jobs, backlog := ch.waiting, 0
+	jobs := ch.waiting
+	backlog := 0
 	for p := high; p >= low && backlog < chunk; p-- {
 		a := newAllowance(&cj.slots, ch, p, now)
 		a.capacity = 1

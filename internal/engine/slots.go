@@ -8,8 +8,22 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/breaker"
 )
 
-// A free slot goes to the highest priority, then to the channel and the tenant with the fewest running calls, then in turn.
-// Three kinds of slot are kept free, because a call that has taken one cannot be interrupted:
+// A slot is the right to make one call. Take a worker with 6 slots and the channels EMAIL and SMS, which has recently seen
+// HIGH jobs. Tenants A and B have many NORMAL emails waiting, and tenant C has LOW ones.
+//
+//  1. Four emails start: A, B, A, B. C gets none, because its priority is lower. Of the two other slots, one is kept for SMS
+//     and one for a HIGH job.
+//  2. One of B's calls ends. It is A's turn, but B gets the slot, because it has one call running and A has two.
+//  3. A sends two login codes, which are HIGH emails. The first starts at once, in the HIGH slot.
+//  4. A NORMAL call ends, and its slot becomes the HIGH slot. A's second code may not take it, because A already has a HIGH
+//     call running to that domain. Otherwise, one tenant's HIGH campaign would delay everyone's codes.
+//  5. B sends a login code, which starts at once in that slot.
+//  6. C sends a LOW text message. It starts at once in the slot for SMS, although HIGH and NORMAL emails are waiting.
+//
+// TestSlotsExample checks these steps.
+//
+// In general, a free slot goes to the highest priority, then to the channel and the tenant with the fewest running calls,
+// then in turn. Three kinds of slot are kept free, because a call that has taken one cannot be interrupted:
 //
 //   - one for each channel;
 //   - one for a HIGH job whose tenant and destination have no HIGH call running;
@@ -35,23 +49,27 @@ type slotPool struct {
 // freeSlots counts the slots that a channel may take: any of its jobs, and a job that qualifies for the HIGH slot.
 type freeSlots struct{ general, high int }
 
+// freeFor returns the free slots that ch may take for a priority. Both the worker and the channel have a limit, and each
+// keeps its last slot for a HIGH job. A channel can always take its own minimum.
 func (s *slotPool) freeFor(ch *channelState, priority int, now time.Time) freeSlots {
-	worker, own := s.concurrency-s.active, ch.share.maxRunning-len(ch.slots)
-	guaranteed, inUse := min(worker, ch.share.minRunning-len(ch.slots)), false
-	for _, o := range s.channels {
-		inUse = inUse || o.highInUse(now)
-		if o != ch {
-			worker -= max(0, o.share.minRunning-len(o.slots))
+	inWorker := s.concurrency - s.active
+	inChannel := ch.share.maxRunning - len(ch.slots)
+	guaranteed := min(inWorker, ch.share.minRunning-len(ch.slots))
+	highInUse := false // on any channel
+	for _, other := range s.channels {
+		highInUse = highInUse || other.highInUse(now)
+		if other != ch {
+			inWorker -= max(0, other.share.minRunning-len(other.slots))
 		}
 	}
-	forHigh := min(worker, own)
-	if ch.highSlot && inUse && s.concurrency >= minHighSlotConcurrency {
-		worker--
+	forHigh := min(inWorker, inChannel)
+	if ch.highSlot && highInUse && s.concurrency >= minHighSlotConcurrency {
+		inWorker--
 	}
 	if ch.highSlot && ch.share.maxRunning >= minHighSlotConcurrency && ch.highInUse(now) {
-		own--
+		inChannel--
 	}
-	general := min(worker, own, s.fairShare(ch, priority, now)-len(ch.slots))
+	general := min(inWorker, inChannel, s.fairShare(ch, priority, now)-len(ch.slots))
 	return freeSlots{general: max(general, guaranteed, 0), high: max(forHigh, guaranteed, 0)}
 }
 
@@ -62,22 +80,23 @@ func (ch *channelState) highInUse(now time.Time) bool {
 // fairShare returns how many slots ch may hold while faster channels have a backlog. Without this limit, it would keep
 // every slot that they leave free for a moment between two claims.
 func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int {
-	rivals, need := 0, 0
-	for _, o := range s.channels {
-		if o == ch || o.backlog < priority || o.stuck() {
+	rivals, needed := 0, 0
+	for _, other := range s.channels {
+		if other == ch || other.backlog < priority || other.stuck() {
 			continue
 		}
-		theirs := o.callTime(now)
-		if (ch.slow > 0 && o.slow == 0) || ch.callTime(now) > 4*max(theirs, 10*time.Millisecond) {
+		theirCallTime := other.callTime(now)
+		if (ch.slow > 0 && other.slow == 0) || ch.callTime(now) > 4*max(theirCallTime, 10*time.Millisecond) {
 			rivals++
-			need += min(o.share.maxRunning, o.sendRate.slotsNeeded(theirs))
+			needed += min(other.share.maxRunning, other.sendRate.slotsNeeded(theirCallTime))
 		}
 	}
-	return s.concurrency - min(need, s.concurrency*rivals/(rivals+1))
+	// The faster channels get the slots that they can use, but no more than an equal share each.
+	return s.concurrency - min(needed, s.concurrency*rivals/(rivals+1))
 }
 
-// obtainable returns the slots that ch can get for a priority: the free ones, or one that another channel is about
-// to free and would otherwise fill again from its own waiting jobs.
+// obtainable returns the slots that ch can get for a priority: the free ones, or one that another channel is about to free
+// and would otherwise fill again from its own waiting jobs.
 func (s *slotPool) obtainable(ch *channelState, priority int, now time.Time) int {
 	if free := s.freeFor(ch, priority, now).general; free > 0 {
 		return free
@@ -85,25 +104,29 @@ func (s *slotPool) obtainable(ch *channelState, priority int, now time.Time) int
 	if len(ch.slots) >= min(ch.share.maxRunning, s.fairShare(ch, priority, now)) {
 		return 0
 	}
-	for _, o := range s.channels {
-		if top := o.top(); o != ch && top > 0 && cmp.Or(priority-top, len(o.slots)-len(ch.slots)) > 0 && o.turnover(0, now) > 0 {
+	for _, other := range s.channels {
+		top := other.top()
+		wouldWin := cmp.Or(priority-top, len(other.slots)-len(ch.slots)) > 0 // by the rule in choose
+		if other != ch && top > 0 && wouldWin && other.turnover(0, now) > 0 {
 			return 1
 		}
 	}
 	return 0
 }
 
-// slowCapacity returns how many more slow calls ch may have if it gets free more slots.
+// slowCapacity returns how many more slow calls ch may have if it gets free more slots. Fast jobs of the same or a higher
+// priority keep the slots that they have lately wanted, up to half. They may keep all while an overdraft is repaid.
 func (ch *channelState) slowCapacity(priority, free int, now time.Time) int {
-	capacity, fast := len(ch.slots)+free, 0
+	slots := len(ch.slots) + free
+	fastDemand := 0
 	for p := priority; p <= high; p++ {
-		fast += ch.priorities[p].demand.value(now)
+		fastDemand += ch.priorities[p].demand.value(now)
 	}
-	kept := min(fast, (capacity+1)/2, capacity-1)
+	keptForFast := min(fastDemand, (slots+1)/2, slots-1)
 	if ch.overdraft.owed > 0 && priority < high && ch.backlog >= priority {
-		kept = min(fast, capacity)
+		keptForFast = min(fastDemand, slots)
 	}
-	return capacity - max(kept, 0) - ch.slow
+	return slots - max(keptForFast, 0) - ch.slow
 }
 
 // overdraft is the time for which slow calls have had more than half of a channel's slots. That happens before they are known
@@ -116,12 +139,16 @@ type overdraft struct {
 
 const maxOverdraft = 20 * time.Second
 
-func (o *overdraft) update(slow, capacity int, now time.Time) {
+// update accounts for the time since the last update. The debt grows by all of that time if every slot is slow, stays the
+// same at half of them, and shrinks by all of it at none.
+func (o *overdraft) update(slow, slots int, now time.Time) {
 	passed := min(now.Sub(o.at), maxOverdraft)
 	if slow > 0 {
 		passed = min(passed, 2*tickEvery) // an idle worker does not tick
 	}
-	o.owed, o.at = min(max(o.owed+passed*time.Duration(2*slow-capacity)/time.Duration(capacity), 0), maxOverdraft), now
+	change := passed * time.Duration(2*slow-slots) / time.Duration(slots)
+	o.owed = min(max(o.owed+change, 0), maxOverdraft)
+	o.at = now
 }
 
 // choose returns the job that should start next, or nil if none may.
@@ -137,6 +164,7 @@ func (s *slotPool) choose(memory *payloadMemory, now time.Time) (best *Job) {
 		for p := ch.top(); p >= low && j == nil; p-- {
 			j = s.chooseIn(ch, p, memory, now)
 		}
+		// The higher priority wins, then the channel with fewer slots, then the one that started a job longest ago.
 		if j != nil && (best == nil || cmp.Or(cmp.Compare(best.Priority, j.Priority), len(ch.slots)-len(best.channel.slots)) < 0) {
 			best = j
 		}
@@ -147,15 +175,17 @@ func (s *slotPool) choose(memory *payloadMemory, now time.Time) (best *Job) {
 	return best
 }
 
-// chooseIn returns the job of one channel and priority that should start next, or nil if none may.
+// chooseIn returns the job of one channel and priority that should start next, or nil if none may. It compares the
+// first jobs of the partitions, and takes that of the least busy tenant. In a tie, the round decides.
 func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemory, now time.Time) (best *Job) {
 	if ch.priorities[priority].waiting == 0 {
 		return nil
 	}
-	free, compared := s.freeFor(ch, priority, now), 0
+	free := s.freeFor(ch, priority, now)
 	if free.high == 0 || (free.general == 0 && priority < high) {
 		return nil
 	}
+	compared := 0
 	for _, q := range ch.priorities[priority].queues {
 		j := q.front()
 		target := ch.targetOf(j, now)
@@ -175,23 +205,24 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 }
 
 // qualifiesForHighSlot reports whether j may take the HIGH slot. A HIGH campaign does not qualify by going to many
-// destinations or coming from many tenants.
+// destinations or coming from many tenants. The running HIGH calls that share only j's tenant or only its destination must
+// therefore all have one tenant and destination.
 func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool {
 	if j.Priority != high {
 		return false
 	}
 	var related *breaker.Traits
-	for _, o := range ch.slots {
-		tenant := o.traits.Tenant == j.traits.Tenant
-		destination := o.traits.Destination == j.traits.Destination
+	for _, other := range ch.slots {
+		sameTenant := other.traits.Tenant == j.traits.Tenant
+		sameDestination := other.traits.Destination == j.traits.Destination
 		switch {
-		case o.Priority != high || (!tenant && (!destination || j.traits.Destination == "")):
-		case tenant && destination, target.Slow:
+		case other.Priority != high || (!sameTenant && (!sameDestination || j.traits.Destination == "")): // unrelated
+		case sameTenant && sameDestination, target.Slow:
 			return false
-		case o.slow && !o.provider.breaker.ConfirmingSlow(): // its scope is known, and j is not in it
+		case other.slow && !other.provider.breaker.ConfirmingSlow(): // its scope is known, and j is not in it
 		case related == nil:
-			related = &o.traits
-		case related.Tenant != o.traits.Tenant || related.Destination != o.traits.Destination:
+			related = &other.traits
+		case related.Tenant != other.traits.Tenant || related.Destination != other.traits.Destination:
 			return false
 		}
 	}
@@ -200,6 +231,8 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 
 // shareWithLower returns j, or a job of a lower priority if j's priority owes it a start. Only a priority's own backlog
 // runs up such a debt, so a single HIGH job never waits for it.
+//
+// With a share of 0.2, each start adds 0.25 to the debt, so that every fifth start goes to a lower priority.
 func (s *slotPool) shareWithLower(j *Job, memory *payloadMemory, now time.Time) *Job {
 	ch := j.channel
 	if ch.priorities[j.Priority].credit >= 1 {
@@ -210,11 +243,12 @@ func (s *slotPool) shareWithLower(j *Job, memory *payloadMemory, now time.Time) 
 			}
 		}
 	}
-	for p := int(j.Priority) + 1; p <= high; p++ {
+	for p := int(j.Priority) + 1; p <= high; p++ { // j's start repays the priorities above it
 		ch.priorities[p].credit = max(ch.priorities[p].credit-1, -1)
 	}
-	ps, earned := &ch.priorities[j.Priority], s.lowShare/(1-s.lowShare)
-	if ps.waiting > 1 || ps.filled {
+	ps := &ch.priorities[j.Priority]
+	earned := s.lowShare / (1 - s.lowShare)
+	if ps.waiting > 1 || ps.filled { // the limit keeps an unused share from building up
 		ps.credit = min(ps.credit+earned, 1+earned+s.lowShare*float64(ps.waiting))
 	} else {
 		ps.credit = 0
@@ -385,8 +419,8 @@ func (ch *channelState) batchedJobs() (n int) {
 // wholeCalls rounds a number of jobs up to full batches, because a partial batch costs a whole call.
 func (p *provider) wholeCalls(jobs int) int { return ceilDiv(jobs, p.perCall) * p.perCall }
 
-// fillBatchLocked forms a batch of j, which has just taken a slot, and the jobs behind it in q. It uses at most half of the capacity
-// that running jobs and free slots leave, so that batches that hang cannot block the claim of a HIGH job.
+// fillBatchLocked forms a batch of j, which has just taken a slot, and the jobs behind it in q. It uses at most half of the
+// capacity that running jobs and free slots leave, so that batches that hang cannot block the claim of a HIGH job.
 func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time) {
 	ch, p := j.channel, j.provider
 	// A batch would bypass the limits of a restricted destination or recipient, which count calls.
@@ -406,21 +440,24 @@ func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time)
 		return
 	}
 	p.perCall = max(p.Batching.Max*batchBytesPerJob/max(j.packedBytes(), batchBytesPerJob), 1)
-	size := min(p.Batching.Max, (cj.batch.capacityFor(ch)+cj.batch.reserved+ch.waiting-(cj.slots.concurrency-cj.slots.active)+1)/2)
-	c, bytesLeft := &batchCall{jobs: []*Job{j}}, p.Batching.Max*batchBytesPerJob-j.packedBytes()
-	for _, o := range slices.Clone(q.first(2 * size)) {
-		if len(c.jobs) < size && !restricted(o) && o.packedBytes() <= bytesLeft && cj.memory.hasSpare(o) && accepts(o) {
-			bytesLeft -= o.packedBytes()
-			ch.take(o)
-			cj.memory.take(o)
-			o.assign(p)
-			o.state = starting
-			o.batch = c
-			j.batch = c
-			c.jobs = append(c.jobs, o)
+	free := cj.slots.concurrency - cj.slots.active
+	capacity := cj.batch.capacityFor(ch) + cj.batch.reserved + ch.waiting - free
+	size := min(p.Batching.Max, (capacity+1)/2)
+	call := &batchCall{jobs: []*Job{j}}
+	bytesLeft := p.Batching.Max*batchBytesPerJob - j.packedBytes()
+	for _, other := range slices.Clone(q.first(2 * size)) {
+		if len(call.jobs) < size && !restricted(other) && other.packedBytes() <= bytesLeft && cj.memory.hasSpare(other) && accepts(other) {
+			bytesLeft -= other.packedBytes()
+			ch.take(other)
+			cj.memory.take(other)
+			other.assign(p)
+			other.state = starting
+			other.batch = call
+			j.batch = call
+			call.jobs = append(call.jobs, other)
 		}
 	}
-	c.active = len(c.jobs)
+	call.active = len(call.jobs)
 }
 
 // leadsCall reports whether j is the job that represents its running call.

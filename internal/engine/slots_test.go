@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -9,6 +10,43 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store"
 )
+
+// This is the example at the top of slots.go.
+func TestSlotsExample(t *testing.T) {
+	t.Parallel()
+	cj := newTestJobs(6, 100, ChannelConfig{Channel: "EMAIL"}, ChannelConfig{Channel: "SMS"})
+	now := time.Now()
+	for _, ch := range cj.channels {
+		ch.highSlot = true
+		ch.highSeenAt = now
+	}
+	add := func(jobs []*Job) []*Job {
+		require.Empty(t, cj.put(jobs, now))
+		return startAll(cj, now)
+	}
+
+	a := tenantJobs(10, "EMAIL", "A", normal)
+	b := tenantJobs(10, "EMAIL", "B", normal)
+	c := tenantJobs(10, "EMAIL", "C", low)
+	require.Equal(t, ids([]*Job{a[0], b[0], a[1], b[1]}), ids(add(slices.Concat(c, a, b))), "step 1")
+
+	require.Equal(t, "A", cj.byChannel["EMAIL"].priorities[normal].queues[0].partition.Tenant, "step 2: whose turn it is")
+	next, _ := cj.finish(b[0], now)
+	require.Same(t, b[2], next, "step 2")
+
+	codes := tenantJobs(2, "EMAIL", "A", high)
+	require.Equal(t, ids(codes[:1]), ids(add(codes)), "step 3")
+
+	next, _ = cj.finish(a[0], now)
+	require.Nil(t, next, "step 4")
+
+	code := tenantJobs(1, "EMAIL", "B", high)
+	require.Equal(t, ids(code), ids(add(code)), "step 5")
+
+	text := tenantJobs(1, "SMS", "C", low)
+	require.Equal(t, ids(text), ids(add(text)), "step 6")
+	require.Equal(t, 6, cj.slots.active)
+}
 
 func TestHighPriorityOvertakesPrefetchedJobs(t *testing.T) {
 	t.Parallel()
@@ -71,8 +109,8 @@ func TestChannelsAlternateWhenSlotsAreFewerThanChannels(t *testing.T) {
 					j = next
 				}
 			}
-			for _, l := range channels {
-				require.Greater(t, claimed[l.Channel], 200*c.batch/c.channels/2, "%v", claimed)
+			for _, cc := range channels {
+				require.Greater(t, claimed[cc.Channel], 200*c.batch/c.channels/2, "%v", claimed)
 			}
 		})
 	}

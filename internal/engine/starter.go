@@ -246,7 +246,8 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	var lost []*Job
 	for _, j := range fallbacks {
 		if j.FallbackStarted = takeovers[j.ID].MayStart; !j.FallbackStarted {
-			j.verdict, lost = fallback.Stop(takeovers[j.ID], time.Now().Add(time.Duration(s.e.clockOffset.Load()))), append(lost, j)
+			j.verdict = fallback.Stop(takeovers[j.ID], time.Now().Add(time.Duration(s.e.clockOffset.Load())))
+			lost = append(lost, j)
 			s.tenants.refund(j)
 			s.e.jobs.finishStarting(j)
 			s.e.stop(j)
