@@ -128,17 +128,26 @@ select pg_sleep(max(remaining))
           from "notifyq".category_usage where isfinite(used_at)) u
  where remaining <= 1;
 
+-- name: store.Unit, nested release
+-- builder: a nested unit extends the name of the outer one
+release savepoint {outer}_inner;
+
+-- name: store.Unit, nested rollback
+-- builder: a nested unit extends the name of the outer one
+rollback to savepoint {outer}_inner;
+
+-- name: store.Unit, nested savepoint
+-- builder: a nested unit extends the name of the outer one
+savepoint {outer}_inner;
+
 -- name: store.Unit, release
--- builder: a nested unit has a longer name
-release savepoint {name};
+release savepoint notifyq_unit;
 
 -- name: store.Unit, rollback
--- builder: a nested unit has a longer name
-rollback to savepoint {name};
+rollback to savepoint notifyq_unit;
 
 -- name: store.Unit, savepoint
--- builder: a nested unit has a longer name
-savepoint {name};
+savepoint notifyq_unit;
 
 -- name: store.activeTenantsSQL
 with recursive walk (tenant, n) as (

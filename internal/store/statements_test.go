@@ -41,19 +41,19 @@ func builders(s *Store) map[string]builder {
 	const (
 		erasure = "the scan depends on how the person is named, and may end at a time"
 		filters = "each combination of filters has its own conditions"
-		nesting = "a nested unit has a longer name"
+		nesting = "a nested unit extends the name of the outer one"
 	)
 	return map[string]builder{
-		"store.listSQL":               {s.expand(listSQL), filters},
-		"store.listSuppressionsSQL":   {s.expand(listSuppressionsSQL, "@suppressions s", "{source}"), filters},
-		"store.removeSuppressionsSQL": {s.expand(removeSuppressionsSQL), filters},
-		"store.findWithdrawableSQL":   {s.expand(findWithdrawableSQL), erasure},
-		"store.lockFinishedSQL":       {s.expand(lockFinishedSQL), erasure},
-		"store.unerasedSQL":           {s.expand(unerasedSQL), erasure},
-		"store.grantKeysSQL":          {s.expand(grantKeysSQL), "a role cannot be a parameter"},
-		"store.Unit, savepoint":       {`savepoint {name}`, nesting},
-		"store.Unit, release":         {`release savepoint {name}`, nesting},
-		"store.Unit, rollback":        {`rollback to savepoint {name}`, nesting},
+		"store.listSQL":                {s.expand(listSQL), filters},
+		"store.listSuppressionsSQL":    {s.expand(listSuppressionsSQL, "@suppressions s", "{source}"), filters},
+		"store.removeSuppressionsSQL":  {s.expand(removeSuppressionsSQL), filters},
+		"store.findWithdrawableSQL":    {s.expand(findWithdrawableSQL), erasure},
+		"store.lockFinishedSQL":        {s.expand(lockFinishedSQL), erasure},
+		"store.unerasedSQL":            {s.expand(unerasedSQL), erasure},
+		"store.grantKeysSQL":           {s.expand(grantKeysSQL), "a role cannot be a parameter"},
+		"store.Unit, nested savepoint": {`savepoint {outer}_inner`, nesting},
+		"store.Unit, nested release":   {`release savepoint {outer}_inner`, nesting},
+		"store.Unit, nested rollback":  {`rollback to savepoint {outer}_inner`, nesting},
 		"store.shiftsSQL, results": {
 			`update {table} set {columns} at time zone 'UTC' - $1::interval) at time zone 'UTC'{end}`,
 			"simulated time shifts every time column in the catalog",
@@ -93,7 +93,7 @@ func statementsFile(t *testing.T) string {
 			}
 		}
 	}
-	for name, text := range lockStatements(source["users"].constant("sharedLockSQL")) {
+	for name, text := range unitStatements(source["users"].constant("sharedLockSQL")) {
 		texts[name] = plain.expander.Replace(text)
 	}
 	for st, name := range registeredNames(t, source["store"]) {
@@ -115,9 +115,12 @@ func statementsFile(t *testing.T) string {
 	return file.String()
 }
 
-// lockStatements returns the two ways in which a Unit takes the lock of package users.
-func lockStatements(lock string) map[string]string {
+// unitStatements returns the fixed statements that a Unit assembles. lock is that of package users.
+func unitStatements(lock string) map[string]string {
 	return map[string]string{
+		"store.Unit, savepoint":                 `savepoint notifyq_unit`,
+		"store.Unit, release":                   `release savepoint notifyq_unit`,
+		"store.Unit, rollback":                  `rollback to savepoint notifyq_unit`,
 		"users.sharedLockSQL":                   `select ` + lock,
 		"users.sharedLockSQL with database/sql": unitSettingsSQL + lock + `, ` + saveAndForceSettingsSQL,
 	}
