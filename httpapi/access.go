@@ -13,6 +13,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 // authorize checks that the caller may use the endpoint, and restricts the call's client to the caller's tenant.
@@ -174,7 +175,7 @@ func (e *endpoint) takesReason() bool {
 	if slices.Contains(names(e.query), "reason") {
 		return true
 	}
-	return e.body != nil && slices.Contains(memberNames(reflect.New(reflect.TypeOf(e.body.model)).Interface()), "reason")
+	return e.body != nil && slices.Contains(modelOf(reflect.TypeOf(e.body.model)).names, "reason")
 }
 
 // requireReason rejects an action without a reason. A reason of the wrong type is left to the endpoint's decoder.
@@ -183,12 +184,12 @@ func requireReason(reason string, body []byte) error {
 		if body[0] != '{' {
 			return nil
 		}
-		for name, value := range members(body) {
+		for name, value := range strictjson.Members(body) {
 			if value[0] == 'n' { // null is the same as absent
 				continue
 			}
 			var d decoder
-			switch string(name) {
+			switch name {
 			case "dryRun":
 				if string(value) == "true" { // which changes nothing
 					return nil

@@ -1,8 +1,8 @@
 package httpapi
 
 import (
-	"iter"
-	"reflect"
+	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -15,16 +15,6 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// decoder converts JSON members to Go values and collects field errors. An invalid member yields the zero value, so
-// callers must check err.
-type decoder struct {
-	whole    string   // the object's name in errors: body or notification
-	required []string // members that can't be left out
-	model    any      // a nil pointer to the type that documents them
-	response any      // if set, a nil pointer to the resource's GET response, whose other members are ignored
-	broken   []httpserver.FieldError
-}
-
 func (d *decoder) fault(field, rule string) {
 	d.broken = append(d.broken, httpserver.FieldError{Field: field, Rule: rule})
 }
@@ -36,57 +26,25 @@ func (d *decoder) err() error {
 	return invalidFields(d.broken)
 }
 
-// maxMembers is more than any body type has, so a larger object has unknown members.
-const maxMembers = 100
-
-// members yields an object's members, except for optional members that are null, and read-only ones.
-func (d *decoder) members(object []byte) iter.Seq2[[]byte, []byte] {
-	return func(yield func(name, value []byte) bool) {
-		count := 0
-		for name, value := range members(object) {
-			if count++; count > maxMembers {
-				d.unknown(name)
-				return
-			}
-			if value[0] == 'n' && d.optional(string(name)) || d.readOnly(string(name)) {
-				continue
-			}
-			if !yield(name, value) {
-				return
-			}
+// allFaults combines the field errors of several checks.
+func allFaults(errs ...error) error {
+	var d decoder
+	for _, err := range errs {
+		if err != nil {
+			d.broken = append(d.broken, problemFor(err).errors...)
 		}
 	}
+	return d.err()
 }
 
-func (d *decoder) optional(name string) bool {
-	return !slices.Contains(d.required, name) && slices.Contains(memberNames(d.model), name)
-}
-
-func (d *decoder) readOnly(name string) bool {
-	// Any response can have a warning, so generated types have that member.
-	return d.response != nil && (name == "warning" || slices.Contains(memberNames(d.response), name)) && !slices.Contains(memberNames(d.model), name)
-}
-
-// identifies checks a read-only member that names the resource, so that the body of one resource cannot change another.
-func (d *decoder) identifies(object []byte, field, want, hint string) {
-	if object[0] != '{' {
-		return
-	}
-	for name, value := range members(object) {
-		if string(name) == field && value[0] != 'n' && (value[0] != '"' || string(unescaped(value)) != want) {
-			d.fault(field, "must be omitted or match the request's "+field+hint)
+// checkIdentity checks a read-only member that names the resource, so that the body of one resource cannot change another.
+func checkIdentity(body []byte, field, want, hint string) error {
+	for name, value := range strictjson.Members(body) {
+		if name == field && value[0] != 'n' && (value[0] != '"' || string(strictjson.Unquote(value)) != want) {
+			return invalidRequest(field, "must be omitted or match the request's "+field+hint)
 		}
 	}
-}
-
-// unknown reports the first unknown member. Reporting all of them would let a small request cause a large response.
-func (d *decoder) unknown(name []byte) {
-	for _, b := range d.broken {
-		if b.Field == d.whole {
-			return
-		}
-	}
-	d.fault(d.whole, unknownRule("field", string(name), memberNames(d.model)))
+	return nil
 }
 
 // is reports whether a value is of the kind that rule asks for.
@@ -102,46 +60,31 @@ func (d *decoder) is(kind bool, field string, value []byte, rule string) bool {
 	return false
 }
 
-// object reports whether a value has members.
-func (d *decoder) object(value []byte) bool {
-	if value[0] != '{' {
-		d.fault(d.whole, "must be an object")
-	}
-	return value[0] == '{'
-}
-
-// fits reports whether an array has at most so many elements. Call it before allocating them.
-func (d *decoder) fits(field string, array []byte, most int) bool {
-	long := strictjson.LongerThan(array, most)
-	if long {
-		d.fault(field, "must have at most "+strconv.Itoa(most)+" entries")
-	}
-	return !long
-}
-
-// complete reports required members that are missing.
-func (d *decoder) complete(given ...string) {
-	for _, name := range d.required {
-		if !slices.Contains(given, name) {
-			d.fault(name, "is required")
-		}
-	}
-}
-
 func (d *decoder) text(field string, value []byte) string {
 	if !d.is(value[0] == '"', field, value, "must be a string") {
 		return ""
 	}
-	return string(unescaped(value))
+	return string(strictjson.Unquote(value))
 }
 
-// filter decodes a string that must not be empty, because an empty filter would match everything.
-func (d *decoder) filter(field string, value []byte) string {
-	text := d.text(field, value)
-	if string(value) == `""` {
-		d.fault(field, "must not be empty")
+// texts decodes an array of strings, which errors call kind. A set may repeat its entries, so only the body's size limits it.
+func (d *decoder) texts(field string, array []byte, kind string) []string {
+	if !d.is(array[0] == '[', field, array, "must be an array of "+kind) {
+		return nil
 	}
-	return text
+	count := 0
+	for i, value := range strictjson.Elements(array) {
+		if value[0] != '"' {
+			d.text(fmt.Sprintf("%s[%d]", field, i), value)
+			return nil
+		}
+		count++
+	}
+	list := make([]string, 0, count)
+	for _, value := range strictjson.Elements(array) {
+		list = append(list, string(strictjson.Unquote(value)))
+	}
+	return list
 }
 
 func (d *decoder) integer(field string, value []byte) int64 {
@@ -155,11 +98,6 @@ func numberRule(value []byte, rule string) string {
 		return rule + ", without quotes"
 	}
 	return rule
-}
-
-// word decodes an enumerated value.
-func word[T ~string](d *decoder, field string, value []byte, known ...T) T {
-	return normalize(d.filter(field, value), known)
 }
 
 // count decodes a positive integer. It maps 0 to an invalid value, because the library would apply its default.
@@ -186,7 +124,7 @@ func (d *decoder) time(field string, value []byte) time.Time {
 	if !d.is(value[0] == '"', field, value, timeRule) {
 		return time.Time{}
 	}
-	t, ok := parseTime(string(unescaped(value)))
+	t, ok := parseTime(string(strictjson.Unquote(value)))
 	if !ok {
 		d.fault(field, timeRule)
 	}
@@ -271,23 +209,6 @@ func wholeNumber(text string) (int64, bool) {
 	}
 }
 
-// memberNames returns the JSON names of a body type's fields.
-func memberNames(model any) []string {
-	return appendMemberNames(nil, reflect.TypeOf(model).Elem())
-}
-
-func appendMemberNames(names []string, t reflect.Type) []string {
-	for i := range t.NumField() {
-		field := t.Field(i)
-		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "" {
-			names = append(names, name)
-		} else if field.Anonymous {
-			names = appendMemberNames(names, field.Type)
-		}
-	}
-	return names
-}
-
 const timeRule = "must be an RFC 3339 timestamp with an offset, such as 2030-01-31T09:30:00Z"
 
 // timeForm matches RFC 3339 and unambiguous ISO 8601 variants: a space for the T, lowercase, a decimal comma, no
@@ -304,4 +225,19 @@ func parseTime(text string) (time.Time, bool) {
 		return time.Time{}, false
 	}
 	return t, !t.IsZero()
+}
+
+// timeOf converts a time that the decoder has checked. An absent one is zero.
+func timeOf[Text ~string](text Text) time.Time {
+	if text == "" {
+		return time.Time{}
+	}
+	t, _ := parseTime(string(text))
+	return t
+}
+
+// seconds is clamped to the range of a Duration. The library enforces a much lower limit.
+func seconds[N int | int64](n N) time.Duration {
+	const most = int64(math.MaxInt64 / time.Second)
+	return time.Duration(max(-most, min(int64(n), most))) * time.Second
 }

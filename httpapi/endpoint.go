@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -77,6 +78,8 @@ type call struct {
 	tenant string
 	// checkItems means that the body is a well-formed batch, but not strict JSON.
 	checkItems bool
+	// decode fills a pointer to the body's type. The body may name channels, in addition to the server's.
+	decode func(into any, channels ...notifyq.Channel) error
 }
 
 // reply is a successful response.
@@ -118,6 +121,10 @@ func (a *apiHandler) add(e endpoint) {
 	op := a.document(e)
 	a.register(op, func(w http.ResponseWriter, r *http.Request) {
 		c := &call{request: r}
+		c.decode = func(into any, channels ...notifyq.Channel) error {
+			d := decoder{api: a, channels: channels, response: reflect.TypeOf(e.body.response)}
+			return d.decode(c.body, into)
+		}
 		if err := a.authorize(c, r, &e); err != nil {
 			a.fail(w, r, err)
 			return

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"reflect"
 	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -51,8 +50,10 @@ func (a *apiHandler) endpointOf(r *route.Route) endpoint {
 			body, err := r.Serve(ctx, &route.Call{
 				Request: c.request, Query: c.query, Actor: c.actor, Tenant: cmp.Or(named, c.tenant),
 				AnyTenant: c.actsForTenants && named == "", Download: file,
-				Decode: func(into any) error { return a.decodeModel(c.body, r.Channels, reflect.ValueOf(into).Elem()) },
-				Limit:  func() (int, error) { return readLimit(c.query) },
+				Decode: func(into any) error {
+					return (&decoder{api: a, channels: r.Channels, unknownLast: true}).decode(c.body, into)
+				},
+				Limit: func() (int, error) { return readLimit(c.query) },
 			})
 			return reply{body: body, sent: r.Download}, file.End(ctx, err)
 		},

@@ -144,7 +144,7 @@ func groupActionEndpoint[Body any](action, summary, description string, act func
 		body:      reasonOnly(),
 		successes: []success{{status: http.StatusOK, doc: "The result", body: model}},
 		serve: func(ctx context.Context, c *call) (reply, error) {
-			reason, err := decodeReason(c.body)
+			reason, err := decodeReason(c)
 			if err != nil {
 				return reply{}, err
 			}

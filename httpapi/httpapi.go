@@ -131,7 +131,7 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
 		a.statusEndpoint(), a.usageEndpoint(), a.deliverabilityEndpoint(), a.historyEndpoint(),
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
-	}, a.keyEndpoints(), senderEndpoints(),
+	}, a.backendEndpoints(),
 		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), a.purgeEndpoints())
 }
 

@@ -3,160 +3,344 @@ package httpapi
 import (
 	"encoding/json"
 	"fmt"
+	"math"
+	"net/url"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// modelDecoder fills the struct that documents a body, so that the two cannot disagree. See route.Call.Decode.
-type modelDecoder struct {
-	*decoder
-	api      *apiHandler
-	channels []notifyq.Channel // the server's, and the route's own
+// decoder fills the struct that documents a body, so that the two cannot disagree. It collects field errors, and callers
+// must check err before they use the struct. See route.Call.Decode for the rules.
+type decoder struct {
+	api         *apiHandler
+	channels    []notifyq.Channel // that the body may name, in addition to the server's
+	response    reflect.Type      // if set, the resource's GET response, whose other members are ignored
+	unknownLast bool              // an unknown member is reported after the invalid ones, instead of in its place
+	broken      []httpserver.FieldError
 }
 
-func (a *apiHandler) decodeModel(body []byte, channels []notifyq.Channel, into reflect.Value) error {
-	d := modelDecoder{&decoder{}, a, slices.Concat(a.cfg.Channels, channels)}
+// model describes a struct's JSON members.
+type model struct {
+	names   []string
+	members []member // in the order of names
+}
+
+// member describes one field. Its tag "decode" lists deviations from the usual rules, which released routes must keep:
+//
+//	nonempty      refuses "", as minLength:"1" does for an optional member
+//	library       leaves it to the library to refuse a missing member, or a word that enum lacks
+//	requiredLast  reports a missing member only if the rest of its object is valid
+//
+// Any other word is a format; see decoder.formatted and decoder.checkText.
+type member struct {
+	index                           []int
+	tag                             reflect.StructTag
+	enum                            []string
+	format                          string
+	required, readOnly, isTime      bool
+	nonempty, library, requiredLast bool
+}
+
+// models caches modelOf, because every request with a body needs it.
+var models sync.Map // reflect.Type to *model
+
+func modelOf(t reflect.Type) *model {
+	if cached, ok := models.Load(t); ok {
+		return cached.(*model)
+	}
+	m := &model{}
+	for _, f := range reflect.VisibleFields(t) {
+		if name, options, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
+			m.names = append(m.names, name)
+			m.members = append(m.members, newMember(&f, options != ""))
+		}
+	}
+	models.Store(t, m)
+	return m
+}
+
+func newMember(f *reflect.StructField, optional bool) member {
+	m := member{index: f.Index, tag: f.Tag, readOnly: f.Tag.Get("readOnly") != ""}
+	m.isTime = f.Type == reflect.TypeFor[api.TimeText]()
+	m.nonempty = optional && f.Tag.Get("minLength") == "1" // an empty filter would match everything
+	if enum := f.Tag.Get("enum"); enum != "" {
+		m.enum = strings.Split(enum, ",")
+	}
+	for option := range strings.SplitSeq(f.Tag.Get("decode"), ",") {
+		switch option {
+		case "nonempty":
+			m.nonempty = true
+		case "library":
+			m.library = true
+		case "requiredLast":
+			m.requiredLast = true
+		default:
+			m.format = option
+		}
+	}
+	m.required = !optional && !m.library
+	return m
+}
+
+// decode fills a pointer to a struct from a request's body, which may be empty.
+func (d *decoder) decode(body []byte, into any) error {
 	if len(body) > 0 {
-		d.fields("body", "", body, into)
+		d.object("body", "", body, reflect.ValueOf(into).Elem())
 	}
 	return d.err()
 }
 
-// fields decodes an object into a struct. Errors name its members with prefix.
-func (d modelDecoder) fields(whole, prefix string, object []byte, into reflect.Value) {
-	own := decoder{whole: whole, model: into.Addr().Interface()}
-	defer func() { d.broken = append(d.broken, own.broken...) }()
-	if !own.object(object) {
-		return
+// decodeQuery fills a pointer to a body's struct from the parameters that are named like its strings.
+func decodeQuery(query url.Values, into any) error {
+	var d decoder
+	target := reflect.ValueOf(into).Elem()
+	known := modelOf(target.Type())
+	for i, name := range known.names {
+		m := &known.members[i]
+		if field := target.FieldByIndex(m.index); query.Has(name) && field.Kind() == reflect.String {
+			field.SetString(d.checkText(name, query.Get(name), m))
+		}
 	}
-	known := map[string]reflect.StructField{}
-	for _, f := range reflect.VisibleFields(into.Type()) {
-		if name, options, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
-			known[name] = f
-			if options == "" {
-				own.required = append(own.required, name)
+	return d.err()
+}
+
+// maxMembers is more than any body type has, so a larger object has unknown members.
+const maxMembers = 100
+
+// object decodes into a struct, and returns the names of the members that it was given. Errors call the object whole, and
+// put prefix before the names of its members.
+func (d *decoder) object(whole, prefix string, object []byte, into reflect.Value) (given []string) {
+	if object[0] != '{' {
+		d.fault(whole, "must be an object")
+		return nil
+	}
+	known := modelOf(into.Type())
+	given = make([]string, 0, 8)
+	faults := len(d.broken)
+	unknown := "" // the rule for the first one. Reporting all would let a small request cause a large response
+	count := 0
+	for name, value := range strictjson.Members(object) {
+		if count++; count > maxMembers {
+			break
+		}
+		if i := slices.Index(known.names, name); i >= 0 {
+			if m := &known.members[i]; !m.readOnly && (m.required || value[0] != 'n') {
+				given = append(given, name)
+				d.value(prefix+name, value, m, into.FieldByIndex(m.index))
+			}
+		} else if unknown == "" && !d.ignores(prefix+name) {
+			unknown = unknownRule("field", name, known.names)
+			if !d.unknownLast {
+				d.fault(whole, unknown)
 			}
 		}
 	}
-	missing := slices.Clone(own.required)
-	for name, value := range own.members(object) {
-		f, ok := known[string(name)]
-		switch {
-		case !ok:
-			own.unknown(name)
-		case f.Tag.Get("readOnly") == "":
-			missing = slices.DeleteFunc(missing, func(required string) bool { return required == string(name) })
-			d.value(prefix+string(name), value, f.Tag, into.FieldByIndex(f.Index))
+	if unknown != "" && d.unknownLast {
+		d.fault(whole, unknown)
+	}
+	valid := len(d.broken) == faults
+	for i, name := range known.names {
+		if m := &known.members[i]; m.required && (valid || !m.requiredLast) && !slices.Contains(given, name) {
+			d.fault(prefix+name, "is required")
 		}
 	}
-	for _, name := range missing {
-		own.fault(prefix+name, "is required")
-	}
+	return given
 }
 
-func (d modelDecoder) value(field string, value []byte, tag reflect.StructTag, into reflect.Value) {
+// ignores reports whether a field belongs to the response. Any response can have a warning, so generated types have that member.
+func (d *decoder) ignores(field string) bool {
+	return d.response != nil && (field == "warning" || slices.Contains(modelOf(d.response).names, field))
+}
+
+func (d *decoder) value(field string, value []byte, m *member, into reflect.Value) {
+	if m.format != "" && d.formatted(field, value, m, into) {
+		return
+	}
 	switch target := into.Addr().Interface().(type) {
 	case *json.RawMessage:
 		*target = value
-		return
+	case *api.Payload:
+		target.RawMessage = value
+	case *time.Time:
+		*target = d.time(field, value)
 	case *api.Time:
 		target.Time = d.time(field, value)
-		return
+	case *api.TimeText:
+		if !d.time(field, value).IsZero() {
+			*target = api.TimeText(strictjson.Unquote(value))
+		}
 	case *notifyq.Channel:
-		if name := d.text(field, value); name == tag.Get("wildcard") { // without that tag, this is the empty name
+		if name := d.text(field, value); name == m.tag.Get("wildcard") { // without that tag, this is the empty name
 			*target = notifyq.Channel(name)
 		} else if name != "" {
 			*target = d.channel(field, name)
 		}
-		return
+	default:
+		d.byKind(field, value, m, into)
 	}
+}
+
+func (d *decoder) byKind(field string, value []byte, m *member, into reflect.Value) {
 	switch into.Kind() {
 	case reflect.Pointer:
 		into.Set(reflect.New(into.Type().Elem()))
-		d.value(field, value, tag, into.Elem())
+		d.value(field, value, m, into.Elem())
 	case reflect.Struct:
-		d.fields(field, field+".", value, into)
+		d.object(field, field+".", value, into)
 	case reflect.Slice:
-		d.array(field, value, tag, into)
+		d.array(field, value, m, into)
 	case reflect.Map:
-		d.byChannel(field, value, tag, into)
+		d.byChannel(field, value, m, into)
 	case reflect.Bool:
 		into.SetBool(d.boolean(field, value))
-	case reflect.Int, reflect.Int64:
+	case reflect.Int:
+		into.SetInt(max(math.MinInt, min(d.integer(field, value), math.MaxInt)))
+	case reflect.Int64:
 		into.SetInt(d.integer(field, value))
+	case reflect.Float64:
+		into.SetFloat(d.number(field, value))
 	default:
-		into.SetString(d.choice(field, value, tag.Get("enum")))
+		if text := d.text(field, value); value[0] == '"' {
+			into.SetString(d.checkText(field, text, m))
+		}
 	}
+}
+
+// formatted decodes a value whose format replaces the rules of its type, and reports whether it has such a format.
+func (d *decoder) formatted(field string, value []byte, m *member, into reflect.Value) bool {
+	switch m.format {
+	case "count":
+		most, _ := strconv.Atoi(m.tag.Get("maximum"))
+		into.SetInt(int64(d.count(field, value, most)))
+	case "overlap":
+		into.SetInt(d.overlap(field, value))
+	case "strings":
+		if d.fits(field, value, m) {
+			into.Set(reflect.ValueOf(d.texts(field, value, "strings")))
+		}
+	case "topics":
+		into.Set(reflect.ValueOf(d.texts(field, value, "topics")))
+	case "days":
+		into.Set(reflect.ValueOf(d.days(field, value, m)))
+	case "exempt":
+		into.Set(reflect.ValueOf(d.exempt(field, value, m)))
+	case "quotas":
+		d.quotas(value, into.Addr().Interface().(*map[string]api.Quota))
+	case "categoryLimit":
+		if into.Kind() == reflect.Slice { // the format is that of its elements
+			return false
+		}
+		d.categoryLimit(field, value, into.Addr().Interface().(*api.CategoryLimit))
+	case "time", "eventID", "ruleChannel", "either": // see checkText
+		return false
+	default:
+		panic("httpapi: unknown word in a decode tag: " + m.format)
+	}
+	return true
+}
+
+// checkText applies a member's rules to a string, and returns its canonical spelling.
+func (d *decoder) checkText(field, text string, m *member) string {
+	switch {
+	case text == "" && m.nonempty:
+		d.fault(field, "must not be empty")
+	case m.format == "time", m.isTime:
+		if _, ok := parseTime(text); !ok {
+			d.fault(field, timeRule)
+		}
+	case m.format == "eventID":
+		d.checkEventID(field, text)
+	case m.format == "ruleChannel":
+		channel, known := d.ruleChannel(text)
+		if !known {
+			d.fault(field, "must be one of this server's channels")
+		}
+		return string(channel)
+	case m.enum != nil && !m.library:
+		return d.choice(field, text, m)
+	}
+	return text
+}
+
+// choice returns the word of the member's enum that text spells. The format "either" only words the error differently.
+func (d *decoder) choice(field, text string, m *member) string {
+	word := normalize(text, m.enum)
+	switch last := len(m.enum) - 1; {
+	case slices.Contains(m.enum, word):
+	case m.format == "either":
+		d.fault(field, "must be "+strings.Join(m.enum[:last], ", ")+" or "+m.enum[last])
+	default:
+		d.fault(field, "must be one of "+strings.Join(m.enum, ", "))
+	}
+	return word
 }
 
 // channel also accepts the part of a channel's name before a dot. It rejects other names, because a misspelled channel would
 // silently reach nobody.
-func (d modelDecoder) channel(field, name string) notifyq.Channel {
-	channel := normalize(name, d.channels)
+func (d *decoder) channel(field, name string) notifyq.Channel {
+	all := slices.Concat(d.api.cfg.Channels, d.channels)
+	channel := normalize(name, all)
 	covered := func(known notifyq.Channel) bool { return strings.HasPrefix(string(known)+".", string(channel)+".") }
-	if !d.api.serves(channel) && !slices.ContainsFunc(d.channels, covered) {
+	if !d.api.serves(channel) && !slices.ContainsFunc(all, covered) {
 		d.fault(field, "must name only this server's channels: "+d.api.channelNames())
 	}
 	return channel
 }
 
-// choice decodes a string, which must be one of the comma-separated words if there are any.
-func (d modelDecoder) choice(field string, value []byte, enum string) string {
-	text := d.text(field, value)
-	if enum == "" || value[0] != '"' {
-		return text
-	}
-	words := strings.Split(enum, ",")
-	if text = normalize(text, words); !slices.Contains(words, text) {
-		d.fault(field, "must be one of "+strings.Join(words, ", "))
-	}
-	return text
-}
-
 // array stops at the first invalid element, so that a request cannot cause a larger response.
-func (d modelDecoder) array(field string, array []byte, tag reflect.StructTag, into reflect.Value) {
-	if !d.is(array[0] == '[', field, array, "must be an array") {
-		return
-	}
-	if most, err := strconv.Atoi(tag.Get("maxItems")); err == nil && !d.fits(field, array, most) {
+func (d *decoder) array(field string, array []byte, m *member, into reflect.Value) {
+	if !d.is(array[0] == '[', field, array, "must be an array") || !d.fits(field, array, m) {
 		return
 	}
 	into.Set(reflect.MakeSlice(into.Type(), 0, 0))
 	faults := len(d.broken)
-	for value := range elements(array) {
-		i := into.Len()
+	for i, value := range strictjson.Elements(array) {
 		into.Set(reflect.Append(into, reflect.Zero(into.Type().Elem())))
-		d.value(fmt.Sprintf("%s[%d]", field, i), value, tag, into.Index(i))
+		d.value(fmt.Sprintf("%s[%d]", field, i), value, m, into.Index(i))
 		if len(d.broken) > faults {
 			return
 		}
 	}
 }
 
+// fits checks an array against the member's maxItems. Call it before allocating the elements.
+func (d *decoder) fits(field string, array []byte, m *member) bool {
+	most, err := strconv.Atoi(m.tag.Get("maxItems"))
+	if err == nil && strictjson.LongerThan(array, most) {
+		d.fault(field, "must have at most "+strconv.Itoa(most)+" entries")
+		return false
+	}
+	return true
+}
+
 // byChannel decodes an object whose names are channels. A null value is the same as none.
-func (d modelDecoder) byChannel(field string, object []byte, tag reflect.StructTag, into reflect.Value) {
+func (d *decoder) byChannel(field string, object []byte, m *member, into reflect.Value) {
 	if !d.is(object[0] == '{', field, object, "must be an object") {
 		return
 	}
 	into.Set(reflect.MakeMap(into.Type()))
 	faults := len(d.broken)
-	for name, value := range members(object) {
-		channel, member := d.channel(field, string(name)), field
+	for name, value := range strictjson.Members(object) {
+		channel, entry := d.channel(field, name), field
 		if identifier.MatchString(string(channel)) { // another name could be an address
-			member += "." + string(channel)
+			entry += "." + string(channel)
 		}
 		switch key := reflect.ValueOf(channel); {
 		case value[0] == 'n', len(d.broken) > faults:
 		case into.MapIndex(key).IsValid():
-			d.fault(member, "must not be repeated in another spelling")
-		case d.hasRoom(field, into.Len(), tag.Get("maxProperties")):
+			d.fault(entry, "must not be repeated in another spelling")
+		case d.hasRoom(field, into.Len(), m.tag.Get("maxProperties")):
 			element := reflect.New(into.Type().Elem()).Elem()
-			d.value(member, value, "", element)
+			d.value(entry, value, &member{}, element)
 			into.SetMapIndex(key, element)
 		}
 		if len(d.broken) > faults {
@@ -166,7 +350,7 @@ func (d modelDecoder) byChannel(field string, object []byte, tag reflect.StructT
 }
 
 // hasRoom reports whether a collection that has n entries may take another.
-func (d modelDecoder) hasRoom(field string, n int, limit string) bool {
+func (d *decoder) hasRoom(field string, n int, limit string) bool {
 	if strconv.Itoa(n) == limit {
 		d.fault(field, "must have at most "+limit+" entries")
 		return false

@@ -2,11 +2,9 @@ package httpapi
 
 import (
 	"fmt"
-	"maps"
-	"math"
+	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
@@ -49,96 +47,45 @@ func notificationDocs() map[string]string {
 	}
 }
 
-var (
-	priorities = map[string]notifyq.Priority{
-		notifyq.PriorityLow.String():    notifyq.PriorityLow,
-		notifyq.PriorityNormal.String(): notifyq.PriorityNormal,
-		notifyq.PriorityHigh.String():   notifyq.PriorityHigh,
-	}
-	priorityWords = slices.Collect(maps.Keys(priorities))
-)
-
-// notificationDecoder also records which members were present.
-type notificationDecoder struct {
-	decoder
-	n     notifyq.Notification
-	given []string
+var priorities = map[string]notifyq.Priority{
+	notifyq.PriorityLow.String():    notifyq.PriorityLow,
+	notifyq.PriorityNormal.String(): notifyq.PriorityNormal,
+	notifyq.PriorityHigh.String():   notifyq.PriorityHigh,
 }
 
 // decodeNotification decodes one notification, named whole in errors. The payload aliases value.
-func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Notification, []httpserver.FieldError) {
-	d := notificationDecoder{decoder: decoder{
-		whole: whole, required: []string{"idempotencyKey", "recipient", "channel", "payload"}, model: (*api.Notification)(nil),
-	}}
-	if !d.object(value) {
-		return notifyq.Notification{}, d.broken
+func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Notification, error) {
+	var b api.Notification
+	d := decoder{api: a}
+	given := d.object(whole, "", value, reflect.ValueOf(&b).Elem())
+	n := notifyq.Notification{
+		IdempotencyKey: b.IdempotencyKey, Recipient: b.Recipient, Channel: a.channel(b.Channel), Payload: b.Payload.RawMessage,
+		Priority: priorities[b.Priority], SendAt: timeOf(b.SendAt), Delay: seconds(b.DelaySeconds), ExpiresAt: timeOf(b.ExpiresAt),
+		MaxAttempts: b.MaxAttempts, OnAmbiguous: normalize(b.OnAmbiguous, ambiguousPolicies),
+		User: b.User, Group: b.Group, Replace: b.Replace, Category: b.Category, TimeZone: b.TimeZone, Sensitive: b.Sensitive,
 	}
-	for name, member := range d.members(value) {
-		d.member(string(name), member)
+	if f := &b.Fallback; slices.Contains(given, "fallback") {
+		n.Fallback = &notifyq.Fallback{
+			After: seconds(f.AfterSeconds), Recipient: f.Recipient, Channel: a.channel(f.Channel), Payload: f.Payload.RawMessage,
+			ExpiresAt: timeOf(f.ExpiresAt),
+		}
 	}
-	d.complete(d.given...)
-	d.n.Channel = a.channel(string(d.n.Channel))
-	if slices.Contains(d.given, "sendAt") && slices.Contains(d.given, "delaySeconds") {
+	if slices.Contains(given, "digest") {
+		n.Digest = &notifyq.Digest{Key: b.Digest.Key, Window: seconds(b.Digest.WindowSeconds)}
+	}
+	switch {
+	case slices.Contains(given, "sendAt") && slices.Contains(given, "delaySeconds"):
 		d.fault("delaySeconds", "must not be combined with sendAt")
-	}
-	if d.broken == nil && !a.serves(d.n.Channel) {
+	case d.broken != nil:
+	case !a.serves(n.Channel):
 		d.fault("channel", "must be one of "+a.channelNames())
+	case n.Fallback != nil && !a.serves(n.Fallback.Channel):
+		d.fault("fallback.channel", "must be one of "+a.channelNames())
 	}
-	if f := d.n.Fallback; f != nil && d.broken == nil {
-		if f.Channel = a.channel(string(f.Channel)); !a.serves(f.Channel) {
-			d.fault("fallback.channel", "must be one of "+a.channelNames())
-		}
-	}
-	return d.n, d.broken
+	return n, d.err()
 }
 
-func (d *notificationDecoder) member(name string, value []byte) {
-	switch name {
-	case "idempotencyKey":
-		d.n.IdempotencyKey = d.text(name, value)
-	case "recipient":
-		d.n.Recipient = d.text(name, value)
-	case "channel":
-		d.n.Channel = notifyq.Channel(d.text(name, value))
-	case "payload":
-		d.n.Payload = value
-	case "priority":
-		if word := d.text(name, value); value[0] == '"' {
-			d.n.Priority = d.priority(name, word)
-		}
-	case "sendAt":
-		d.n.SendAt = d.time(name, value)
-	case "delaySeconds":
-		d.n.Delay = d.delay(name, value)
-	case "expiresAt":
-		d.n.ExpiresAt = d.time(name, value)
-	case "maxAttempts":
-		d.n.MaxAttempts = d.count(name, value, notifyq.MaxAttemptsLimit)
-	case "onAmbiguous":
-		d.n.OnAmbiguous = word(&d.decoder, name, value, notifyq.AmbiguousRetry, notifyq.AmbiguousPark)
-	default:
-		if !d.option(name, value) {
-			d.unknown([]byte(name))
-		}
-		return
-	}
-	d.given = append(d.given, name)
-}
-
-func (d *decoder) priority(name, word string) notifyq.Priority {
-	priority, ok := priorities[normalize(word, priorityWords)]
-	if !ok {
-		d.fault(name, "must be LOW, NORMAL or HIGH")
-	}
-	return priority
-}
-
-// delay decodes seconds, clamped to the range of a Duration. The library enforces a much lower limit.
-func (d *decoder) delay(name string, value []byte) time.Duration {
-	const most = int64(math.MaxInt64 / time.Second)
-	seconds := d.integer(name, value)
-	return time.Duration(max(-most, min(seconds, most))) * time.Second
-}
+var ambiguousPolicies = []notifyq.AmbiguousPolicy{notifyq.AmbiguousRetry, notifyq.AmbiguousPark}
 
 // channel returns the configured channel that name refers to.
 func (a *apiHandler) channel(name string) notifyq.Channel { return normalize(name, a.cfg.Channels) }
@@ -163,40 +110,39 @@ type batchBody struct {
 // maxBatch is how many notifications one request may have.
 const maxBatch = 1000
 
-// decodeBatch splits a batch into undecoded notifications.
-func decodeBatch(body []byte) ([][]byte, error) {
-	d := decoder{whole: "body", required: []string{"notifications"}, model: (*batchBody)(nil)}
-	if !d.object(body) {
-		return nil, d.err()
+// splitBatch returns a batch's undecoded notifications. It cannot use the decoder, which needs strict JSON; see checkJSON.
+func splitBatch(body []byte) (items [][]byte, err error) {
+	const field = "notifications"
+	if body[0] != '{' {
+		return nil, invalidRequest("body", "must be an object")
 	}
-	var items [][]byte
-	var given []string
-	for name, value := range members(body) {
-		if string(name) != "notifications" {
-			d.unknown(name)
-			continue
-		}
-		if given != nil {
+	var d decoder
+	var found, unknown bool
+	for name, value := range strictjson.Members(body) {
+		switch {
+		case name != field:
+			if !unknown {
+				d.fault("body", unknownRule("field", name, []string{field}))
+			}
+			unknown = true
+		case found:
 			return nil, invalidJSON("body", strictjson.RuleDuplicate, "The request body has more than one notifications member.")
-		}
-		given = append(given, string(name))
-		if d.is(value[0] == '[', "notifications", value, "must be an array") {
-			items = splitBatch(&d, value)
+		default:
+			found = true
+			d.is(value[0] == '[', field, value, "must be an array")
+			for i, item := range strictjson.Elements(value) {
+				if i == maxBatch {
+					d.fault(field, fmt.Sprintf("must be at most %d", maxBatch))
+					break
+				}
+				items = append(items, item)
+			}
 		}
 	}
-	d.complete(given...)
+	if !found {
+		d.fault(field, "is required")
+	}
 	return items, d.err()
-}
-
-func splitBatch(d *decoder, array []byte) (items [][]byte) {
-	for item := range elements(array) {
-		if len(items) == maxBatch {
-			d.fault("notifications", fmt.Sprintf("must be at most %d", maxBatch))
-			return nil
-		}
-		items = append(items, item)
-	}
-	return items
 }
 
 // resultBody is the response to one notification of a batch: id and replayed, or error.
@@ -219,87 +165,4 @@ type resultErrorBody struct {
 func refusedResult(err error) resultBody {
 	f := problemFor(err)
 	return resultBody{Error: &resultErrorBody{Code: f.code, Errors: append([]httpserver.FieldError{}, f.errors...)}}
-}
-
-// option decodes a member that the pre-send checks act on, and reports whether name is one.
-func (d *notificationDecoder) option(name string, value []byte) bool {
-	switch name {
-	case "user":
-		d.n.User = d.text(name, value)
-	case "group":
-		d.n.Group = d.text(name, value)
-	case "replace":
-		d.n.Replace = d.boolean(name, value)
-	case "category":
-		d.n.Category = d.text(name, value)
-	case "timeZone":
-		d.n.TimeZone = d.text(name, value)
-	case "sensitive":
-		d.n.Sensitive = d.boolean(name, value)
-	case "fallback":
-		d.n.Fallback = d.fallback(value)
-	case "digest":
-		d.n.Digest = d.digest(value)
-	default:
-		return false
-	}
-	return true
-}
-
-func (d *decoder) fallback(object []byte) *notifyq.Fallback {
-	in := decoder{whole: "fallback", required: []string{"recipient", "channel", "payload"}, model: (*api.Fallback)(nil)}
-	var f notifyq.Fallback
-	d.decodeMember(&in, object, func(name string, value []byte) {
-		switch name {
-		case "afterSeconds":
-			f.After = in.delay(name, value)
-		case "recipient":
-			f.Recipient = in.text(name, value)
-		case "channel":
-			f.Channel = notifyq.Channel(in.text(name, value))
-		case "payload":
-			f.Payload = value
-		case "expiresAt":
-			f.ExpiresAt = in.time(name, value)
-		default:
-			in.unknown([]byte(name))
-		}
-	})
-	return &f
-}
-
-func (d *decoder) digest(object []byte) *notifyq.Digest {
-	in := decoder{whole: "digest", required: []string{"windowSeconds"}, model: (*api.Digest)(nil)}
-	var digest notifyq.Digest
-	d.decodeMember(&in, object, func(name string, value []byte) {
-		switch name {
-		case "key":
-			digest.Key = in.text(name, value)
-		case "windowSeconds":
-			digest.Window = in.delay(name, value)
-		default:
-			in.unknown([]byte(name))
-		}
-	})
-	return &digest
-}
-
-// decodeMember decodes a nested object with in, and reports its errors by path, such as fallback.channel.
-func (d *decoder) decodeMember(in *decoder, object []byte, member func(name string, value []byte)) {
-	if in.object(object) {
-		var given []string
-		for name, value := range in.members(object) {
-			member(string(name), value)
-			if slices.Contains(in.required, string(name)) {
-				given = append(given, string(name))
-			}
-		}
-		in.complete(given...)
-	}
-	for _, e := range in.broken {
-		if e.Field != in.whole {
-			e.Field = in.whole + "." + e.Field
-		}
-		d.fault(e.Field, e.Rule)
-	}
 }

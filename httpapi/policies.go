@@ -1,13 +1,12 @@
 package httpapi
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 const policyExample = `{"limits": [{"max": 2, "windowSeconds": 86400}], "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`
@@ -47,11 +47,11 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		OperationID: "set-policy", Method: http.MethodPut, Path: path, Summary: "Set a category's policy",
 		Description: "Creates or replaces the tenant's override or, without a tenant, the default. An override replaces the whole " +
 			"default, unless the default is essential. Waiting jobs are checked again. A warning names the removed values.",
-	}, policyExample, a.setPolicy), policyChange(huma.Operation{
+	}, policyExample, setPolicy), policyChange(huma.Operation{
 		OperationID: "update-policy", Method: http.MethodPatch, Path: path, Summary: "Change some fields of a policy",
 		Description: "Omitted and null members stay unchanged. false, 0, an empty string or an empty array removes a value. An array " +
 			"replaces the stored one. A missing policy is created, and a tenant's first override starts as a copy of the default.",
-	}, `{"unsubscribe": true}`, a.updatePolicy), {
+	}, `{"unsubscribe": true}`, updatePolicy), {
 		op: huma.Operation{
 			OperationID: "dry-run-policy", Method: http.MethodPost, Path: path + "/dry-run", Summary: "Try a category's policy", Tags: []string{tagPolicies},
 			Description: "Validates a policy without storing it, and counts the pending jobs that would expire. Repeat the request " +
@@ -65,7 +65,7 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		},
 		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: `{"expireAfterSeconds": 600}`, maxBytes: maxBodyBytes},
 		successes: []success{{status: http.StatusOK, doc: "The count", body: api.PolicyDryRun{}}},
-		serve:     a.dryRunPolicy, dryRun: true,
+		serve:     dryRunPolicy, dryRun: true,
 	}, {
 		op: huma.Operation{
 			OperationID: "delete-policy", Method: http.MethodDelete, Path: path, Summary: "Delete a category's policy", Tags: []string{tagPolicies},
@@ -117,8 +117,8 @@ func getPolicy(ctx context.Context, c *call) (reply, error) {
 	return reply{body: encodePolicy(&p)}, err
 }
 
-func (a *apiHandler) setPolicy(ctx context.Context, c *call) (reply, error) {
-	return a.withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (reply, error) {
+func setPolicy(ctx context.Context, c *call) (reply, error) {
+	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (reply, error) {
 		var p notifyq.Policy
 		apply(&p)
 		if err := c.policies().Set(ctx, c.request.PathValue("category"), p, c.operation(reason)); err != nil {
@@ -128,8 +128,8 @@ func (a *apiHandler) setPolicy(ctx context.Context, c *call) (reply, error) {
 	})
 }
 
-func (a *apiHandler) updatePolicy(ctx context.Context, c *call) (reply, error) {
-	return a.withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (reply, error) {
+func updatePolicy(ctx context.Context, c *call) (reply, error) {
+	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (reply, error) {
 		name := c.request.PathValue("category")
 		if err := c.policies().Update(ctx, name, apply, c.operation(reason)); err != nil {
 			return reply{}, err
@@ -144,10 +144,10 @@ func (a *apiHandler) updatePolicy(ctx context.Context, c *call) (reply, error) {
 func ignoredNulls(body []byte, p *api.StoredPolicy) string {
 	text, _ := json.Marshal(p.Policy())
 	var ignored []string
-	for name, value := range members(body) {
-		for stored := range members(text) {
-			if value[0] == 'n' && bytes.Equal(name, stored) {
-				ignored = append(ignored, string(name))
+	for name, value := range strictjson.Members(body) {
+		for stored := range strictjson.Members(text) {
+			if value[0] == 'n' && name == stored {
+				ignored = append(ignored, name)
 			}
 		}
 	}
@@ -157,12 +157,12 @@ func ignoredNulls(body []byte, p *api.StoredPolicy) string {
 	return "null does not change " + strings.Join(ignored, ", ") + `. To remove a value, send false, 0, "" or [].`
 }
 
-func (a *apiHandler) dryRunPolicy(ctx context.Context, c *call) (reply, error) {
+func dryRunPolicy(ctx context.Context, c *call) (reply, error) {
 	var update bool
 	if err := readBoolParameter(c.query, "update", &update); err != nil {
 		return reply{}, err
 	}
-	return a.withPolicy(ctx, c, func(apply func(*notifyq.Policy), _ string) (reply, error) {
+	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), _ string) (reply, error) {
 		name := c.request.PathValue("category")
 		var p notifyq.Policy
 		if update {
@@ -182,17 +182,17 @@ func (a *apiHandler) dryRunPolicy(ctx context.Context, c *call) (reply, error) {
 }
 
 // withPolicy calls use, and translates its validation errors. apply sets the fields that the request contains.
-func (a *apiHandler) withPolicy(ctx context.Context, c *call, use func(apply func(*notifyq.Policy), reason string) (reply, error)) (done reply, _ error) {
+func withPolicy(ctx context.Context, c *call, use func(apply func(*notifyq.Policy), reason string) (reply, error)) (done reply, _ error) {
 	var channels []notifyq.Channel
-	reason, err := a.decodePolicy(c.body, new(notifyq.Policy))
+	reason, err := decodePolicy(c, new(notifyq.Policy))
 	if err != nil { // the stored policy may name channels that only other servers have
 		if stored, readErr := c.policies().Get(ctx, c.request.PathValue("category")); readErr == nil {
 			channels = policyChannels(&stored.Policy)
-			reason, err = a.decodePolicy(c.body, new(notifyq.Policy), channels...)
+			reason, err = decodePolicy(c, new(notifyq.Policy), channels...)
 		}
 	}
 	if err = cmp.Or(err, c.checkPolicyIdentity()); err == nil {
-		done, err = use(func(p *notifyq.Policy) { _, _ = a.decodePolicy(c.body, p, channels...) }, reason)
+		done, err = use(func(p *notifyq.Policy) { _, _ = decodePolicy(c, p, channels...) }, reason)
 	}
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		if e.Field == "Essential" && !c.query.Has("tenant") {
@@ -243,10 +243,10 @@ func (c *call) checkPolicyIdentity() error {
 	if c.actsAsOperator() {
 		tenant = "\x00" // matches no tenant, not even the empty one
 	}
-	var d decoder
-	d.identifies(c.body, "category", c.request.PathValue("category"), "")
-	d.identifies(c.body, "tenant", tenant, "; to change a tenant's override, add the tenant parameter")
-	return d.err()
+	return allFaults(
+		checkIdentity(c.body, "category", c.request.PathValue("category"), ""),
+		checkIdentity(c.body, "tenant", tenant, "; to change a tenant's override, add the tenant parameter"),
+	)
 }
 
 func policyChannels(p *notifyq.Policy) (channels []notifyq.Channel) {
@@ -259,133 +259,60 @@ func policyChannels(p *notifyq.Policy) (channels []notifyq.Channel) {
 	return channels
 }
 
-// ruleDecoder decodes the parts of policies and limits that name a channel.
-type ruleDecoder struct {
-	api    *apiHandler
-	stored []notifyq.Channel // those that the resource already names
+// decodePolicy overwrites the fields of p that the body contains. The body may name the stored channels.
+func decodePolicy(c *call, p *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
+	current := encodePolicy(&notifyq.StoredPolicy{Policy: *p})
+	b := current.Policy()
+	if err := c.decode(&b, stored...); err != nil {
+		return "", err
+	}
+	p.Essential = b.Essential
+	p.Unsubscribe = b.Unsubscribe
+	p.TimeZone = b.TimeZone
+	p.FallbackOnUndelivered = seconds(b.FallbackOnUndeliveredSeconds)
+	p.ExpireAfter = seconds(b.ExpireAfterSeconds)
+	p.Limits = nil
+	for _, l := range b.Limits {
+		p.Limits = append(p.Limits, notifyq.CategoryLimit{Max: l.Max, Window: seconds(l.WindowSeconds), Channel: notifyq.Channel(l.Channel), Drop: l.Drop})
+	}
+	p.QuietHours = nil
+	for _, q := range b.QuietHours {
+		hours := notifyq.QuietHours{From: q.From, Until: q.Until, Channel: notifyq.Channel(q.Channel)}
+		for _, day := range q.Days {
+			hours.Days = append(hours.Days, time.Weekday(slices.Index(dayNames, day)%7))
+		}
+		p.QuietHours = append(p.QuietHours, hours)
+	}
+	return b.Reason, nil
 }
 
-// channel reports whether a name is known, because a misspelled one would silently disable its rule.
-func (r ruleDecoder) channel(name string) (channel notifyq.Channel, known bool) {
-	if slices.Contains(r.stored, notifyq.Channel(name)) {
+// ruleChannel reports whether a policy or limit may name a channel, because a misspelled one would silently disable its rule.
+func (d *decoder) ruleChannel(name string) (channel notifyq.Channel, known bool) {
+	if slices.Contains(d.channels, notifyq.Channel(name)) {
 		return notifyq.Channel(name), true
 	}
-	return r.api.ruleChannel(name)
+	return d.api.ruleChannel(name)
 }
 
-// decodePolicy overwrites the fields of p that the body contains.
-func (a *apiHandler) decodePolicy(body []byte, p *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
-	d, r := decoder{whole: "body", model: (*api.Policy)(nil), response: (*api.StoredPolicy)(nil)}, ruleDecoder{a, stored}
-	if !d.object(body) {
-		return "", d.err()
-	}
-	for name, value := range d.members(body) {
-		switch field := string(name); field {
-		case "essential":
-			p.Essential = d.boolean(field, value)
-		case "unsubscribe":
-			p.Unsubscribe = d.boolean(field, value)
-		case "limits":
-			p.Limits = decodeObjects[api.CategoryLimit](&d, field, value, 10, r.decodeCategoryLimit)
-		case "quietHours":
-			p.QuietHours = decodeObjects[api.QuietHours](&d, field, value, 50, r.decodeQuietHours)
-		case "timeZone":
-			p.TimeZone = d.text(field, value)
-		case "fallbackOnUndeliveredSeconds":
-			p.FallbackOnUndelivered = d.delay(field, value)
-		case "expireAfterSeconds":
-			p.ExpireAfter = d.delay(field, value)
-		case "reason":
-			reason = d.text(field, value)
-		default:
-			d.unknown(name)
-		}
-	}
-	return reason, d.err()
-}
-
-// decodeObjects decodes an array of objects that Model documents. It stops at the first invalid one.
-func decodeObjects[Model, T any](d *decoder, field string, array []byte, most int, decode func(*decoder, []byte) T) (items []T) {
-	if !d.is(array[0] == '[', field, array, "must be an array") || !d.fits(field, array, most) {
-		return nil
-	}
-	for value := range elements(array) {
-		item := decoder{whole: fmt.Sprintf("%s[%d]", field, len(items)), model: (*Model)(nil)}
-		if item.object(value) {
-			items = append(items, decode(&item, value))
-		}
-		d.broken = append(d.broken, item.broken...)
-		if item.broken != nil {
-			break
-		}
-	}
-	return items
-}
-
-func (r ruleDecoder) decodeCategoryLimit(d *decoder, object []byte) (l notifyq.CategoryLimit) {
+func (d *decoder) categoryLimit(field string, object []byte, l *api.CategoryLimit) {
 	const maxWindowSeconds = 31 * 24 * 60 * 60
-	for name, value := range d.members(object) {
-		switch field := d.whole + "." + string(name); string(name) {
-		case "max":
-			l.Max = d.count(field, value, 10_000)
-		case "windowSeconds":
-			l.Window = time.Duration(d.count(field, value, maxWindowSeconds)) * time.Second
-		case "channel":
-			l.Channel = r.decodePolicyChannel(d, field, value)
-		case "drop":
-			l.Drop = d.boolean(field, value)
-		default:
-			d.unknown(name)
-		}
+	faults := len(d.broken)
+	d.object(field, field+".", object, reflect.ValueOf(l).Elem())
+	if len(d.broken) == faults && (l.WindowSeconds <= 0 || l.WindowSeconds > maxWindowSeconds) {
+		d.fault(field+".windowSeconds", "must be between 1 and 2,678,400 (31 days)")
 	}
-	if d.broken == nil && (l.Window <= 0 || l.Window > maxWindowSeconds*time.Second) {
-		d.fault(d.whole+".windowSeconds", "must be between 1 and 2,678,400 (31 days)")
-	}
-	return l
 }
 
-func (r ruleDecoder) decodeQuietHours(d *decoder, object []byte) (q notifyq.QuietHours) {
-	for name, value := range d.members(object) {
-		switch field := d.whole + "." + string(name); string(name) {
-		case "from":
-			q.From = d.text(field, value)
-		case "until":
-			q.Until = d.text(field, value)
-		case "days":
-			if !d.fits(field, value, 7) {
-				continue
-			}
-			if q.Days = decodeDays(value); q.Days == nil {
-				d.fault(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
-			}
-		case "channel":
-			q.Channel = r.decodePolicyChannel(d, field, value)
-		default:
-			d.unknown(name)
-		}
-	}
-	return q
-}
-
-// decodeDays returns nil for an invalid value, and for an empty array, which the library would take as every day.
-func decodeDays(array []byte) (days []time.Weekday) {
-	if array[0] != '[' {
+// days returns elements of dayNames. It refuses an empty array, which the library would take as every day.
+func (d *decoder) days(field string, array []byte, m *member) (days []string) {
+	if !d.fits(field, array, m) {
 		return nil
 	}
-	for value := range elements(array) {
-		i := slices.Index(dayNames, word(&decoder{}, "", value, dayNames...))
-		if i < 0 {
-			return nil
-		}
-		days = append(days, time.Weekday(i%7))
+	for _, value := range strictjson.Elements(array) {
+		days = append(days, normalize(new(decoder).text(field, value), dayNames))
+	}
+	if days == nil || slices.ContainsFunc(days, func(day string) bool { return !slices.Contains(dayNames, day) }) {
+		d.fault(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
 	}
 	return days
-}
-
-func (r ruleDecoder) decodePolicyChannel(d *decoder, field string, value []byte) notifyq.Channel {
-	channel, known := r.channel(d.filter(field, value))
-	if channel != "" && !known {
-		d.fault(field, "must be one of this server's channels")
-	}
-	return channel
 }

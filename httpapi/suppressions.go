@@ -90,11 +90,26 @@ func (a *apiHandler) listSuppressions(ctx context.Context, c *call) (reply, erro
 }
 
 func (a *apiHandler) searchSuppressions(ctx context.Context, c *call) (reply, error) {
-	r, err := a.decodeSuppressionRequest(decoder{model: (*searchSuppressionsBody)(nil)}, c.body)
-	if err != nil {
+	var b searchSuppressionsBody
+	if err := c.decode(&b); err != nil {
 		return reply{}, err
 	}
-	return suppressionPage(c.client.Suppressions().List(ctx, r.SuppressionFilter, r.limit, r.cursor))
+	return suppressionPage(c.client.Suppressions().List(ctx, a.suppressionFilter(&b.SuppressionFilter), b.Limit, b.Cursor))
+}
+
+func (a *apiHandler) suppressionFilter(f *api.SuppressionFilter) notifyq.SuppressionFilter {
+	return notifyq.SuppressionFilter{
+		Address: f.Address, Tenant: f.Tenant, Channel: a.channel(f.Channel), Category: f.Category,
+		Reason: notifyq.SuppressionReason(f.Type), Since: timeOf(f.Since), Until: timeOf(f.Until),
+	}
+}
+
+// suppressionType returns the given type. Without one, the audit log's reason is the type if it names one.
+func suppressionType(given, reason string) notifyq.SuppressionReason {
+	if named := normalize(reason, suppressionTypes); given == "" && slices.Contains(suppressionTypes, named) {
+		return named
+	}
+	return notifyq.SuppressionReason(given)
 }
 
 func suppressionPage(page []notifyq.Suppression, next string, err error) (reply, error) {
@@ -106,26 +121,29 @@ func suppressionPage(page []notifyq.Suppression, next string, err error) (reply,
 }
 
 func (a *apiHandler) addSuppression(ctx context.Context, c *call) (reply, error) {
-	r, err := a.decodeSuppressionRequest(decoder{model: (*addSuppressionBody)(nil), required: []string{"channel", "address"}}, c.body)
-	if err != nil {
+	var b addSuppressionBody
+	if err := c.decode(&b); err != nil {
 		return reply{}, err
 	}
-	if !a.serves(r.Channel) { // a misspelled name would silently suppress nothing
+	channel := a.channel(b.Channel)
+	if !a.serves(channel) { // a misspelled name would silently suppress nothing
 		return reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 	stored, err := c.client.Suppressions().Add(ctx, notifyq.Suppression{
-		Tenant: r.Tenant, AllTenants: r.allTenants, Channel: r.Channel, Address: r.Address, Category: r.Category, Reason: r.Reason,
-		ExpiresAt: r.expiresAt,
-	}, c.operation(r.auditReason))
+		Tenant: b.Tenant, AllTenants: b.AllTenants, Channel: channel, Address: b.Address, Category: b.Category,
+		Reason: suppressionType(b.Type, b.Reason), ExpiresAt: b.ExpiresAt,
+	}, c.operation(b.Reason))
 	return reply{body: encodeSuppression(&stored)}, err
 }
 
 func (a *apiHandler) removeSuppressions(ctx context.Context, c *call) (reply, error) {
-	r, err := a.decodeSuppressionRequest(decoder{model: (*removeSuppressionsBody)(nil)}, c.body)
-	if err != nil {
+	var b removeSuppressionsBody
+	if err := c.decode(&b); err != nil {
 		return reply{}, err
 	}
-	removed, err := c.client.Suppressions().Remove(ctx, r.SuppressionFilter, c.operation(r.auditReason))
+	filter := a.suppressionFilter(&b.SuppressionFilter)
+	filter.Reason = suppressionType(b.Type, b.Reason)
+	removed, err := c.client.Suppressions().Remove(ctx, filter, c.operation(b.Reason))
 	return reply{body: api.RemovedSuppressions{Removed: removed}}, err
 }
 
@@ -148,9 +166,9 @@ var suppressionTypes = []notifyq.SuppressionReason{
 }
 
 type addSuppressionBody struct {
-	Channel    string    `json:"channel" minLength:"1"`
-	Address    string    `json:"address" minLength:"1" maxLength:"2048" doc:"An email address, phone number, device token, Web Push endpoint or other recipient"`
-	Type       string    `json:"type,omitempty" enum:"bounce,invalid,complaint,unsubscribe,stop,manual" doc:"Defaults to manual. Only stop and manual block all essential categories"`
+	Channel    string    `json:"channel" decode:"nonempty,requiredLast" minLength:"1"`
+	Address    string    `json:"address" decode:"nonempty,requiredLast" minLength:"1" maxLength:"2048" doc:"An email address, phone number, device token, Web Push endpoint or other recipient"`
+	Type       string    `json:"type,omitempty" decode:"nonempty,either" enum:"bounce,invalid,complaint,unsubscribe,stop,manual" doc:"Defaults to manual. Only stop and manual block all essential categories"`
 	Category   string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Suppress only this category"`
 	Tenant     string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Defaults to the key's tenant, or else to jobs without a tenant"`
 	AllTenants bool      `json:"allTenants,omitempty" doc:"Suppress the address for every tenant"`
@@ -159,26 +177,14 @@ type addSuppressionBody struct {
 }
 
 type searchSuppressionsBody struct {
-	Address  string    `json:"address,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by address, in any spelling. It also finds erased entries"`
-	Tenant   string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
-	Channel  string    `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
-	Category string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
-	Type     string    `json:"type,omitempty" enum:"bounce,invalid,complaint,unsubscribe,stop,manual"`
-	Since    time.Time `json:"since,omitempty" doc:"Include only entries created at or after this time"`
-	Until    time.Time `json:"until,omitempty" doc:"Include only entries created before this time"`
-	Limit    int       `json:"limit,omitempty" minimum:"1" maximum:"1000" default:"50"`
-	Cursor   string    `json:"cursor,omitempty" doc:"The nextCursor of the previous page"`
+	api.SuppressionFilter
+	Limit  int    `json:"limit,omitempty" decode:"count" minimum:"1" maximum:"1000" default:"50"`
+	Cursor string `json:"cursor,omitempty" decode:"nonempty" doc:"The nextCursor of the previous page"`
 }
 
 type removeSuppressionsBody struct {
-	Address  string    `json:"address,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by address, in any spelling. It also finds erased entries"`
-	Tenant   string    `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
-	Channel  string    `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
-	Category string    `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
-	Type     string    `json:"type,omitempty" enum:"bounce,invalid,complaint,unsubscribe,stop,manual"`
-	Since    time.Time `json:"since,omitempty" doc:"Include only entries created at or after this time"`
-	Until    time.Time `json:"until,omitempty" doc:"Include only entries created before this time"`
-	Reason   string    `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name. If it is the name of a type, it is also the default of type"`
+	api.SuppressionFilter
+	Reason string `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name. If it is the name of a type, it is also the default of type"`
 }
 
 func encodeSuppression(s *notifyq.Suppression) api.Suppression {
@@ -186,71 +192,6 @@ func encodeSuppression(s *notifyq.Suppression) api.Suppression {
 		ID: s.ID.String(), Tenant: api.Text(s.Tenant), AllTenants: s.AllTenants, Channel: string(s.Channel), Address: api.Text(s.Address),
 		Category: api.Text(s.Category), Type: string(s.Reason), Provider: api.Text(s.Provider), Code: api.Text(s.Code), JobID: api.OptionalID(s.JobID),
 		CreatedAt: api.At(s.CreatedAt), ExpiresAt: api.At(s.ExpiresAt),
-	}
-}
-
-// suppressionRequest holds the members of all three request bodies.
-type suppressionRequest struct {
-	notifyq.SuppressionFilter
-	allTenants          bool
-	expiresAt           time.Time
-	limit               int
-	cursor, auditReason string
-}
-
-// decodeSuppressionRequest accepts the members that d's model has.
-func (a *apiHandler) decodeSuppressionRequest(d decoder, body []byte) (r suppressionRequest, err error) {
-	d.whole = "body"
-	if !d.object(body) {
-		return r, d.err()
-	}
-	var given []string
-	for name, value := range d.members(body) {
-		if field := string(name); slices.Contains(memberNames(d.model), field) {
-			given = append(given, field)
-			r.decode(&d, field, value)
-		} else {
-			d.unknown(name)
-		}
-	}
-	if d.err() == nil {
-		d.complete(given...)
-	}
-	if named := normalize(r.auditReason, suppressionTypes); r.Reason == "" && slices.Contains(suppressionTypes, named) {
-		r.Reason = named
-	}
-	r.Channel = a.channel(string(r.Channel))
-	return r, d.err()
-}
-
-func (r *suppressionRequest) decode(d *decoder, field string, value []byte) {
-	switch field {
-	case "address":
-		r.Address = d.filter(field, value)
-	case "tenant":
-		r.Tenant = d.filter(field, value)
-	case "channel":
-		r.Channel = notifyq.Channel(d.filter(field, value))
-	case "category":
-		r.Category = d.filter(field, value)
-	case "type":
-		if r.Reason = word(d, field, value, suppressionTypes...); r.Reason != "" && !slices.Contains(suppressionTypes, r.Reason) {
-			d.fault(field, "must be bounce, invalid, complaint, unsubscribe, stop or manual")
-		}
-	case "since":
-		r.Since = d.time(field, value)
-	case "until":
-		r.Until = d.time(field, value)
-	case "allTenants":
-		r.allTenants = d.boolean(field, value)
-	case "expiresAt":
-		r.expiresAt = d.time(field, value)
-	case "limit":
-		r.limit = d.count(field, value, maxLimit)
-	case "cursor":
-		r.cursor = d.filter(field, value)
-	case "reason":
-		r.auditReason = d.text(field, value)
 	}
 }
 

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"math"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -15,8 +15,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/loss"
-	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 const limitsExample = `{"ratePerSecond": 50, "quotas": {"EMAIL": {"daily": 10000}}, "backlog": 100000}`
@@ -47,10 +47,10 @@ func (a *apiHandler) limitEndpoints() []endpoint {
 		scope: ScopeRead, successes: current, problems: []int{http.StatusNotFound}, serve: getLimits,
 	}, {
 		op:    op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
-		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: a.changeLimits,
+		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: changeLimits,
 	}, {
 		op:    op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve, so that the default applies."),
-		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: a.changeLimits,
+		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: changeLimits,
 	}, {
 		op:    op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),
 		query: limitsReason(),
@@ -71,8 +71,8 @@ func (a *apiHandler) defaultLimitEndpoints(body *bodyType) []endpoint {
 		}
 	}
 	get := route("get", http.MethodGet, "Get the default limits", "Each applies to every tenant that has no value of its own and is not exempt.", getLimits)
-	set := route("set", http.MethodPut, "Replace the default limits", "Omitted limits are removed. paused and exempt must not be set.", a.changeLimits)
-	update := route("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", a.changeLimits)
+	set := route("set", http.MethodPut, "Replace the default limits", "Omitted limits are removed. paused and exempt must not be set.", changeLimits)
+	update := route("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", changeLimits)
 	remove := route("delete", http.MethodDelete, "Remove the default limits", "Tenants keep their own limits.", deleteLimits)
 	get.scope = ScopeRead
 	set.body = body
@@ -106,19 +106,17 @@ func (c *call) limits(ctx context.Context) (notifyq.StoredLimits, error) {
 	return c.client.Limits().Defaults(ctx)
 }
 
-func (a *apiHandler) changeLimits(ctx context.Context, c *call) (reply, error) {
+func changeLimits(ctx context.Context, c *call) (reply, error) {
 	given := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{}}
 	var channels []notifyq.Channel
-	reason, err := a.decodeLimits(c.body, &given)
+	reason, err := decodeLimits(c, &given)
 	if err != nil { // the stored quotas may name channels that only other servers have
 		if stored, readErr := c.limits(ctx); readErr == nil {
 			channels = slices.Collect(maps.Keys(stored.Effective.Quotas))
-			reason, err = a.decodeLimits(c.body, &given, channels...)
+			reason, err = decodeLimits(c, &given, channels...)
 		}
 	}
-	var d decoder
-	d.identifies(c.body, "tenant", c.request.PathValue("tenant"), "")
-	if err := cmp.Or(err, d.err()); err != nil {
+	if err := cmp.Or(err, checkIdentity(c.body, "tenant", c.request.PathValue("tenant"), "")); err != nil {
 		return reply{}, err
 	}
 	var warning string
@@ -126,7 +124,7 @@ func (a *apiHandler) changeLimits(ctx context.Context, c *call) (reply, error) {
 		if c.request.Method == http.MethodPut {
 			warning = loss.Replace("all limits", l, given)
 		} else {
-			_, _ = a.decodeLimits(c.body, l, channels...) // validated above
+			_, _ = decodeLimits(c, l, channels...) // validated above
 		}
 	})
 	done.warning = warning
@@ -148,14 +146,14 @@ func (c *call) updateLimits(ctx context.Context, reason string, change func(*not
 
 type tenantLimitsBody struct {
 	RatePerSecond  float64              `json:"ratePerSecond,omitempty" minimum:"0" maximum:"1000000" doc:"The send rate across all channels and workers"`
-	Quotas         map[string]api.Quota `json:"quotas,omitempty" maxProperties:"100" doc:"Quotas by channel"`
+	Quotas         map[string]api.Quota `json:"quotas,omitempty" decode:"quotas" maxProperties:"100" doc:"Quotas by channel"`
 	Backlog        int                  `json:"backlog,omitempty" minimum:"0" maximum:"10000000" doc:"The number of unfinished jobs at which scheduling returns 429"`
 	BacklogReserve int                  `json:"backlogReserve,omitempty" minimum:"0" maximum:"9999999" doc:"The part of the backlog that is kept for HIGH jobs. Less than backlog"`
 	HorizonSeconds int                  `json:"horizonSeconds,omitempty" minimum:"0" maximum:"315360000" doc:"How far ahead a job can be scheduled. Defaults to 365 days"`
 	Weight         int                  `json:"weight,omitempty" minimum:"0" maximum:"100" doc:"The share of sending relative to other busy tenants. Defaults to 1"`
 	Paused         bool                 `json:"paused,omitempty" doc:"Stop sending. The tenant can still schedule jobs"`
 	CountCopies    bool                 `json:"countCopies,omitempty" doc:"Make quotas count each cc and bcc address"`
-	Exempt         []string             `json:"exempt,omitempty" maxItems:"400" doc:"The default limits that do not apply, such as backlog or quotas.EMAIL.daily. Replaces the list"`
+	Exempt         []string             `json:"exempt,omitempty" decode:"exempt" maxItems:"400" doc:"The default limits that do not apply, such as backlog or quotas.EMAIL.daily. Replaces the list"`
 	Reason         string               `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 
 	ContentBytes     int64 `json:"contentBytes,omitempty" minimum:"0" maximum:"1000000000000000" doc:"The cap on bytes of shared content and large payloads"`
@@ -186,60 +184,50 @@ func limitValues(l *notifyq.TenantLimits) api.LimitValues {
 	return values
 }
 
-// decodeLimits overwrites the fields of l that the body contains.
-func (a *apiHandler) decodeLimits(body []byte, l *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
-	d, r := decoder{whole: "body", model: (*tenantLimitsBody)(nil), response: (*api.StoredLimits)(nil)}, ruleDecoder{a, stored}
-	if !d.object(body) {
-		return "", d.err()
+// decodeLimits overwrites the fields of l that the body contains. The body may name the stored channels.
+func decodeLimits(c *call, l *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
+	v := limitValues(l)
+	b := tenantLimitsBody{
+		RatePerSecond: v.RatePerSecond, Quotas: v.Quotas, Backlog: v.Backlog, BacklogReserve: v.BacklogReserve,
+		HorizonSeconds: v.HorizonSeconds, Weight: v.Weight, Paused: l.Paused, CountCopies: v.CountCopies, Exempt: l.Exempt,
+		ContentBytes: v.ContentBytes, Policies: v.Policies, PausedGroups: v.PausedGroups, Redrives: v.Redrives,
+		Suppressions: v.Suppressions, WebhookEndpoints: v.WebhookEndpoints, Users: v.Users, InboxItems: v.InboxItems,
 	}
-	clamped := func(field string, value []byte) int { return int(max(-1, min(d.integer(field, value), math.MaxInt32))) }
-	for name, value := range d.members(body) {
-		switch field := string(name); field {
-		case "ratePerSecond":
-			l.RatePerSecond = d.number(field, value)
-		case "quotas":
-			r.decodeQuotas(&d, value, l.Quotas)
-		case "backlog":
-			l.Backlog = clamped(field, value)
-		case "backlogReserve":
-			l.BacklogReserve = clamped(field, value)
-		case "horizonSeconds":
-			l.Horizon = d.delay(field, value)
-		case "weight":
-			l.Weight = clamped(field, value)
-		case "paused":
-			l.Paused = d.boolean(field, value)
-		case "countCopies":
-			l.CountCopies = d.boolean(field, value)
-		case "exempt":
-			l.Exempt = r.decodeExempt(&d, value)
-		case "reason":
-			reason = d.text(field, value)
-		default:
-			if most := (*store.Caps)(&l.Caps).Of(store.Cap(field)); most != nil {
-				*most = d.integer(field, value)
-			} else {
-				d.unknown(name)
-			}
-		}
+	if err := c.decode(&b, stored...); err != nil {
+		return "", err
 	}
-	return reason, d.err()
+	l.RatePerSecond = b.RatePerSecond
+	l.Backlog = b.Backlog
+	l.BacklogReserve = b.BacklogReserve
+	l.Horizon = seconds(b.HorizonSeconds)
+	l.Weight = b.Weight
+	l.Paused = b.Paused
+	l.CountCopies = b.CountCopies
+	l.Exempt = b.Exempt
+	l.Caps = notifyq.Caps{
+		ContentBytes: b.ContentBytes, Policies: b.Policies, PausedGroups: b.PausedGroups, Redrives: b.Redrives,
+		Suppressions: b.Suppressions, WebhookEndpoints: b.WebhookEndpoints, Users: b.Users, InboxItems: b.InboxItems,
+	}
+	for channel, q := range b.Quotas {
+		l.Quotas[notifyq.Channel(channel)] = notifyq.Quota(q)
+	}
+	return b.Reason, nil
 }
 
-// decodeExempt spells channels as quotas do. An unknown one is allowed, because an exemption can precede its default.
-func (r ruleDecoder) decodeExempt(d *decoder, array []byte) (names []string) {
+// exempt spells channels as quotas do. An unknown one is allowed, because an exemption can precede its default.
+func (d *decoder) exempt(field string, array []byte, m *member) (names []string) {
 	const rule = "must be an array of strings"
-	if !d.is(array[0] == '[', "exempt", array, rule) || !d.fits("exempt", array, 400) {
+	if !d.is(array[0] == '[', field, array, rule) || !d.fits(field, array, m) {
 		return nil
 	}
-	for value := range elements(array) {
-		if !d.is(value[0] == '"', "exempt", value, rule) {
+	for _, value := range strictjson.Elements(array) {
+		if !d.is(value[0] == '"', field, value, rule) {
 			return nil
 		}
-		name := string(unescaped(value))
+		name := string(strictjson.Unquote(value))
 		if quota, ok := strings.CutPrefix(name, "quotas."); ok && strings.Contains(quota, ".") {
 			period := strings.LastIndexByte(quota, '.')
-			channel, _ := r.channel(quota[:period])
+			channel, _ := d.ruleChannel(quota[:period])
 			name = "quotas." + string(channel) + quota[period:]
 		}
 		names = append(names, name)
@@ -247,43 +235,33 @@ func (r ruleDecoder) decodeExempt(d *decoder, array []byte) (names []string) {
 	return names
 }
 
-func (r ruleDecoder) decodeQuotas(d *decoder, object []byte, quotas map[notifyq.Channel]notifyq.Quota) {
+// quotas overwrites the values that the object contains, and keeps the others.
+func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
 	if !d.is(object[0] == '{', "quotas", object, "must be an object with a member for each channel") {
 		return
 	}
+	if *into == nil {
+		*into = map[string]api.Quota{}
+	}
+	quotas := *into
 	seen := map[notifyq.Channel]bool{}
-	for name, value := range members(object) {
-		channel, known := r.channel(string(name))
+	faults := len(d.broken)
+	for name, value := range strictjson.Members(object) {
+		channel, known := d.ruleChannel(name)
 		if !known || seen[channel] {
 			d.fault("quotas", "must name only this server's channels, each at most once")
 			return
 		}
 		seen[channel] = true
-		item := decoder{whole: "quotas." + string(channel), model: (*api.Quota)(nil)}
-		if value[0] != 'n' && item.object(value) {
-			quotas[channel] = decodeQuota(&item, value, quotas[channel])
+		if value[0] != 'n' {
+			q := quotas[string(channel)]
+			d.value("quotas."+string(channel), value, &member{}, reflect.ValueOf(&q).Elem())
+			quotas[string(channel)] = q
 		}
-		d.broken = append(d.broken, item.broken...)
-		if item.broken != nil {
+		if len(d.broken) > faults {
 			return // reporting every channel would let a request cause a larger response
 		}
 	}
-}
-
-func decodeQuota(d *decoder, object []byte, q notifyq.Quota) notifyq.Quota {
-	for name, value := range d.members(object) {
-		switch field := d.whole + "." + string(name); string(name) {
-		case "daily":
-			q.Daily = d.integer(field, value)
-		case "monthly":
-			q.Monthly = d.integer(field, value)
-		case "reserve":
-			q.Reserve = d.integer(field, value)
-		default:
-			d.unknown(name)
-		}
-	}
-	return q
 }
 
 func (a *apiHandler) usageEndpoint() endpoint {
@@ -402,7 +380,7 @@ func (a *apiHandler) purgeEndpoints() []endpoint {
 }
 
 func (a *apiHandler) purgeTenant(ctx context.Context, c *call) (reply, error) {
-	reason, err := decodeReason(c.body)
+	reason, err := decodeReason(c)
 	if err != nil {
 		return reply{}, err
 	}

@@ -119,7 +119,7 @@ func cancelCommand() command {
 					return err
 				}
 				switch many := r != (cancelRequest{}); {
-				case *key != "" && (len(args) > 0 || r != cancelRequest{filter: filter{Tenant: r.Tenant}}):
+				case *key != "" && (len(args) > 0 || r != cancelRequest{filter: filter{JobFilter: api.JobFilter{Tenant: r.Tenant}}}):
 					return usageError("-key cannot be combined with job IDs, -dry-run or filters other than -tenant")
 				case *key != "":
 					return s.cancelByKey(ctx, r.Tenant, *key, reason)

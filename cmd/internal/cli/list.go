@@ -167,7 +167,7 @@ func tailCommand() command {
 				}
 				t := tail{session: s, known: map[string]time.Time{}}
 				for status := range strings.SplitSeq(*statuses, ",") {
-					t.filters = append(t.filters, filter{Status: strings.TrimSpace(status), Channel: *channel, Limit: tailWindow})
+					t.filters = append(t.filters, filter{JobFilter: api.JobFilter{Channel: *channel}, Status: strings.TrimSpace(status), Limit: tailWindow})
 				}
 				return t.run(ctx, *every)
 			}

@@ -111,10 +111,10 @@ func (f *found) noticePeriods() []filter {
 	text := func(t time.Time) api.TimeText { return api.TimeText(t.UTC().Format(time.RFC3339)) }
 	start := text(jobs[len(jobs)-1].CreatedAt.Add(-time.Minute))
 	end := text(jobs[0].CreatedAt.Add(time.Minute))
-	periods := []filter{{Since: start, Until: end}, {Since: end}}
+	periods := []filter{{JobFilter: api.JobFilter{Since: start, Until: end}}, {JobFilter: api.JobFilter{Since: end}}}
 	// Keys sort by creation time, so the API has returned the oldest jobs. Those of a scheduled notice can sort by due time.
 	if slices.ContainsFunc(jobs, func(j job) bool { return j.Digest == nil && j.ScheduledAt.Sub(j.CreatedAt.Time) > time.Minute }) {
-		periods = append(periods, filter{Until: start})
+		periods = append(periods, filter{JobFilter: api.JobFilter{Until: start}})
 	}
 	return periods
 }

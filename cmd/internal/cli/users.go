@@ -119,7 +119,7 @@ func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantCh
 		if size := min(limit-len(found), maxPage); term == "" {
 			_, err = s.get(ctx, "/users"+queryOf("tenant", tenant.name, "cursor", cursor, "limit", strconv.Itoa(size)), &page)
 		} else {
-			_, err = s.post(ctx, "/users/search"+queryOf("tenant", tenant.name), filter{Query: term, Cursor: cursor, Limit: size}, &page)
+			_, err = s.post(ctx, "/users/search"+queryOf("tenant", tenant.name), filter{JobFilter: api.JobFilter{Cursor: cursor}, Query: term, Limit: size}, &page)
 		}
 		for _, u := range page.Items {
 			if tenant.excludes(u.Tenant) { // the default tenant comes first

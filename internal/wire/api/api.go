@@ -2,7 +2,7 @@
 // requests that the CLI sends. Requests that only the server needs are declared in httpapi.
 //
 // A type's name is its schema name in the OpenAPI document, and its tags document its members. Generated clients use
-// those names, so a type must not be renamed.
+// those names, so a type must not be renamed. The tags of a request also tell httpapi's decoder what to check.
 //
 // The root package and the CLI import this package, so it imports neither the root package nor huma.
 package api

@@ -6,12 +6,12 @@ type Notification struct {
 	Recipient      string   `json:"recipient" minLength:"1" maxLength:"2048" example:"ann@example.com"`
 	Channel        string   `json:"channel" minLength:"1" maxLength:"64" example:"EMAIL"`
 	Payload        Payload  `json:"payload"`
-	Priority       string   `json:"priority,omitempty" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
+	Priority       string   `json:"priority,omitempty" decode:"either" enum:"LOW,NORMAL,HIGH" default:"NORMAL"`
 	SendAt         TimeText `json:"sendAt,omitempty" example:"2030-01-31T09:30:00Z"`
 	DelaySeconds   int64    `json:"delaySeconds,omitempty" minimum:"0" maximum:"315360000"`
 	ExpiresAt      TimeText `json:"expiresAt,omitempty" example:"2030-02-01T00:00:00Z"`
-	MaxAttempts    int      `json:"maxAttempts,omitempty" minimum:"1" maximum:"1000"`
-	OnAmbiguous    string   `json:"onAmbiguous,omitempty" enum:"retry,park"`
+	MaxAttempts    int      `json:"maxAttempts,omitempty" decode:"count" minimum:"1" maximum:"1000"`
+	OnAmbiguous    string   `json:"onAmbiguous,omitempty" decode:"nonempty,library" enum:"retry,park"`
 	User           string   `json:"user,omitempty" maxLength:"255"`
 	Group          string   `json:"group,omitempty" maxLength:"255" example:"booking-17"`
 	Replace        bool     `json:"replace,omitempty"`

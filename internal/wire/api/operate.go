@@ -7,7 +7,7 @@ type Reason struct {
 
 // CancelByKey is a request to cancel the job with an idempotency key.
 type CancelByKey struct {
-	IdempotencyKey string `json:"idempotencyKey" minLength:"1" maxLength:"255"`
+	IdempotencyKey string `json:"idempotencyKey" decode:"library" minLength:"1" maxLength:"255"`
 	Reason         string `json:"reason,omitempty" maxLength:"255" doc:"The reason, recorded in the audit log with the caller's name"`
 }
 
@@ -102,7 +102,7 @@ type GroupPage struct {
 
 // StartRedrive is a request for a background redrive.
 type StartRedrive struct {
-	Status    string   `json:"status,omitempty" enum:"DEAD_LETTERED,FAILED" default:"DEAD_LETTERED"`
+	Status    string   `json:"status,omitempty" decode:"nonempty,library" enum:"DEAD_LETTERED,FAILED" default:"DEAD_LETTERED"`
 	Channel   string   `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
 	Recipient string   `json:"recipient,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by recipient"`
 	Since     TimeText `json:"since,omitempty" doc:"Include only jobs that ended at or after this time"`

@@ -4,7 +4,7 @@ package api
 type Policy struct {
 	Essential   bool            `json:"essential,omitempty" doc:"Exempt the category from limits and quiet hours, including overrides. Allowed only in a default policy"`
 	Unsubscribe bool            `json:"unsubscribe,omitempty" doc:"Add unsubscribe links and headers. If the default policy sets it, it also applies to overrides"`
-	Limits      []CategoryLimit `json:"limits,omitempty" maxItems:"10" doc:"Limits per recipient. A delivery must satisfy all of them"`
+	Limits      []CategoryLimit `json:"limits,omitempty" decode:"categoryLimit" maxItems:"10" doc:"Limits per recipient. A delivery must satisfy all of them"`
 	QuietHours  []QuietHours    `json:"quietHours,omitempty" maxItems:"50" doc:"Periods of the recipient's local time in which no attempt starts"`
 	TimeZone    string          `json:"timeZone,omitempty" doc:"The IANA time zone for notifications that have none. Required with quietHours"`
 
@@ -16,18 +16,18 @@ type Policy struct {
 
 // CategoryLimit is a limit per recipient.
 type CategoryLimit struct {
-	Max           int    `json:"max" minimum:"1" maximum:"10000" doc:"The number of notifications allowed in any window"`
-	WindowSeconds int    `json:"windowSeconds" minimum:"1" maximum:"2678400" doc:"The length of the sliding window"`
-	Channel       string `json:"channel,omitempty" doc:"Limit only this channel. By default, all channels count together"`
+	Max           int    `json:"max" decode:"count,library" minimum:"1" maximum:"10000" doc:"The number of notifications allowed in any window"`
+	WindowSeconds int    `json:"windowSeconds" decode:"count,library" minimum:"1" maximum:"2678400" doc:"The length of the sliding window"`
+	Channel       string `json:"channel,omitempty" decode:"nonempty,ruleChannel" doc:"Limit only this channel. By default, all channels count together"`
 	Drop          bool   `json:"drop,omitempty" doc:"Cancel a job over the limit. By default, it waits"`
 }
 
 // QuietHours is a period in which no attempt starts.
 type QuietHours struct {
-	From    string   `json:"from" example:"21:00" doc:"The start, from 00:00 to 23:59"`
-	Until   string   `json:"until" example:"08:00" doc:"The end, up to 24:00. A time before the start is on the next day"`
-	Days    []string `json:"days,omitempty" minItems:"1" maxItems:"7" doc:"The days on which the period starts, such as monday or mon. Defaults to every day"`
-	Channel string   `json:"channel,omitempty" doc:"Apply only to this channel"`
+	From    string   `json:"from" decode:"library" example:"21:00" doc:"The start, from 00:00 to 23:59"`
+	Until   string   `json:"until" decode:"library" example:"08:00" doc:"The end, up to 24:00. A time before the start is on the next day"`
+	Days    []string `json:"days,omitempty" decode:"days" minItems:"1" maxItems:"7" doc:"The days on which the period starts, such as monday or mon. Defaults to every day"`
+	Channel string   `json:"channel,omitempty" decode:"nonempty,ruleChannel" doc:"Apply only to this channel"`
 }
 
 // StoredPolicy is a category's default policy or a tenant's override.
@@ -178,6 +178,17 @@ type Suppression struct {
 	JobID      Text     `json:"jobId" format:"uuid" doc:"The job that caused the entry"`
 	CreatedAt  Time     `json:"createdAt"`
 	ExpiresAt  Time     `json:"expiresAt" nullable:"true"`
+}
+
+// SuppressionFilter holds the filters that the search and the removal of suppressions share.
+type SuppressionFilter struct {
+	Address  string   `json:"address,omitempty" minLength:"1" maxLength:"2048" doc:"Filter by address, in any spelling. It also finds erased entries"`
+	Tenant   string   `json:"tenant,omitempty" minLength:"1" maxLength:"64" doc:"Filter by tenant"`
+	Channel  string   `json:"channel,omitempty" minLength:"1" doc:"Filter by channel"`
+	Category string   `json:"category,omitempty" minLength:"1" maxLength:"64" doc:"Filter by category"`
+	Type     string   `json:"type,omitempty" decode:"nonempty,either" enum:"bounce,invalid,complaint,unsubscribe,stop,manual"`
+	Since    TimeText `json:"since,omitempty" doc:"Include only entries created at or after this time"`
+	Until    TimeText `json:"until,omitempty" doc:"Include only entries created before this time"`
 }
 
 // Suppressions is one page of suppressions.
