@@ -5,19 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// authorize checks that the caller may use the endpoint, and restricts the call's client to the caller's tenant.
-func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
+// authorize checks that the caller may use the route, and restricts the call's client to the caller's tenant.
+func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) error {
 	id, err := a.cfg.Authenticate(r)
 	if err != nil {
 		return authenticationProblem(r.Context(), err)
@@ -26,15 +26,15 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 		httpserver.Explain(r.Context(), err.Error())
 		return internalError()
 	}
-	scope, named := e.scope, ""
-	if e.anyTenant && r.URL.RawQuery != "" {
+	scope, named := Scope(e.Scope), ""
+	if e.AnyTenant && r.URL.RawQuery != "" {
 		named = r.URL.Query().Get("tenant")
 	}
 	// ScopeTenants replaces only ScopeSchedule. Any other scope is required in addition.
 	if named != "" && id.AllTenants && (scope == ScopeSchedule || id.allows(scope)) {
 		scope = ScopeTenants
 	}
-	for _, further := range e.also {
+	for _, further := range e.Also {
 		if id.allows(scope) {
 			scope = Scope(further)
 		}
@@ -48,27 +48,27 @@ func (a *apiHandler) authorize(c *call, r *http.Request, e *endpoint) error {
 		return forbidden(codeMissingScope, "This request requires the "+string(scope)+" scope.")
 	case named == "*":
 		return invalidRequest("tenant", "must name one tenant")
-	case !id.AllTenants && (e.allTenants || e.sharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available()):
+	case !id.AllTenants && (e.AllTenants || e.SharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available()):
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
-	c.client = a.cfg.Client
-	c.actor = id.Actor
-	c.allTenants = id.AllTenants
-	c.actsForTenants = id.allows(ScopeTenants)
-	c.changesUsers = id.allows(ScopeUsers)
-	c.listsUsers = id.allows(ScopeRead) && id.allows(ScopeUsers)
+	c.Client = a.cfg.Client
+	c.Actor = id.Actor
+	c.AllTenants = id.AllTenants
+	c.ActsForTenants = id.allows(ScopeTenants)
+	c.ChangesUsers = id.allows(ScopeUsers)
+	c.ListsUsers = id.allows(ScopeRead) && id.allows(ScopeUsers)
 	if !id.AllTenants {
-		c.client, c.tenant = c.client.ForTenant(id.Tenant), id.Tenant
+		c.Client, c.Tenant = c.Client.ForTenant(id.Tenant), id.Tenant
 	}
 	if named != "" { // a tenant's caller that names another tenant gets a client that refuses every call
-		c.client = c.client.ForTenant(named)
+		c.Client = c.Client.ForTenant(named)
 	}
 	return nil
 }
 
 // visibleUser returns the ID of a stored user, or "" if the caller could not list that user.
-func (c *call) visibleUser(tenant, id string) string {
-	if c.listsUsers && (c.actsForTenants || tenant == c.tenant) {
+func visibleUser(c *route.Call, tenant, id string) string {
+	if c.ListsUsers && (c.ActsForTenants || tenant == c.Tenant) {
 		return id
 	}
 	return ""
@@ -166,19 +166,24 @@ func (id *Identity) validate() error {
 
 func validName(name string, maxBytes int) bool { return len(name) <= maxBytes && auth.Printable(name) }
 
-// changes reports whether the endpoint is an operator action.
-func (e *endpoint) changes() bool {
-	return (e.scope == ScopeOperate || e.scope == ScopeTenants) && e.op.Method != http.MethodGet
+// changes reports whether the route is an operator action.
+func changes(e *route.Route) bool {
+	return (e.Scope == auth.ScopeOperate || e.Scope == auth.ScopeTenants) && e.Op.Method != http.MethodGet
 }
 
-func (e *endpoint) takesReason() bool {
-	if slices.Contains(names(e.query), "reason") {
+// requiresReason reports whether this server refuses the route's requests without a reason.
+func (a *apiHandler) requiresReason(e *route.Route) bool {
+	return a.cfg.RequireReason && changes(e) && takesReason(e) && !e.DryRun
+}
+
+func takesReason(e *route.Route) bool {
+	if slices.Contains(names(e.Query), "reason") {
 		return true
 	}
-	return e.body != nil && slices.Contains(modelOf(reflect.TypeOf(e.body.model)).names, "reason")
+	return e.Body != nil && e.Body.Type != nil && slices.Contains(modelOf(e.Body.Type).names, "reason")
 }
 
-// requireReason rejects an action without a reason. A reason of the wrong type is left to the endpoint's decoder.
+// requireReason rejects an action without a reason. A reason of the wrong type is left to the decoder.
 func requireReason(reason string, body []byte) error {
 	if len(body) > 0 {
 		if body[0] != '{' {

@@ -8,69 +8,68 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
 // backendEndpoints returns the routes under /tenants/{tenant} that require ScopeTenants.
-func (a *apiHandler) backendEndpoints() []endpoint {
+func (a *apiHandler) backendEndpoints() []route.Route {
 	op := func(id, method, path, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id, Method: method, Path: "/tenants/{tenant}" + path, Summary: summary, Description: description, Tags: []string{tagTenants},
 		}
 	}
-	list := []success{{status: http.StatusOK, doc: "The stored list", body: api.TenantSenders{}}}
-	routes := []endpoint{{
-		op: op("create-tenant-key", http.MethodPost, "/keys", "Create an API key for a tenant",
+	list := route.OK[api.TenantSenders]("The stored list")
+	routes := []route.Route{{
+		Op: op("create-tenant-key", http.MethodPost, "/keys", "Create an API key for a tenant",
 			"Store the secret, which is not returned again. If the response is lost, rotate the key. A tenant can have 100 keys."),
-		body:      &bodyType{model: createKeyBody{}, example: `{"name": "acme-app", "scopes": ["schedule", "read"]}`, maxBytes: maxBodyBytes},
-		problems:  []int{http.StatusConflict},
-		successes: []success{{status: http.StatusCreated, doc: "The key and its secret", body: api.TenantKey{}}},
-		serve:     a.createKey,
+		Body:      route.JSON[createKeyBody](`{"name": "acme-app", "scopes": ["schedule", "read"]}`),
+		Problems:  []int{http.StatusConflict},
+		Successes: route.Status[api.TenantKey](http.StatusCreated, "The key and its secret"),
+		Serve:     a.createKey,
 	}, {
-		op: op("list-tenant-keys", http.MethodGet, "/keys", "List a tenant's API keys",
+		Op: op("list-tenant-keys", http.MethodGet, "/keys", "List a tenant's API keys",
 			"Returns up to 1,000 stored keys in name order, without secrets. Revoked keys and those in API_KEYS are omitted."),
-		successes: []success{{status: http.StatusOK, doc: "The keys", body: api.TenantKeys{}}},
-		serve:     listKeys,
+		Successes: route.OK[api.TenantKeys]("The keys"),
+		Serve:     listKeys,
 	}, {
-		op: op("rotate-tenant-key", http.MethodPost, "/keys/{name}/rotate", "Rotate a tenant's API key",
+		Op: op("rotate-tenant-key", http.MethodPost, "/keys/{name}/rotate", "Rotate a tenant's API key",
 			"The new key has the same name, scopes and lifetime."),
-		body:      &bodyType{model: rotateKeyBody{}, example: `{"graceSeconds": 3600}`, maxBytes: maxBodyBytes, optional: true},
-		problems:  []int{http.StatusNotFound, http.StatusConflict},
-		successes: []success{{status: http.StatusOK, doc: "The new key and its secret", body: api.TenantKey{}}},
-		serve:     a.rotateKey,
+		Body:      route.OptionalJSON[rotateKeyBody](`{"graceSeconds": 3600}`),
+		Problems:  []int{http.StatusNotFound, http.StatusConflict},
+		Successes: route.OK[api.TenantKey]("The new key and its secret"),
+		Serve:     a.rotateKey,
 	}, {
-		op: op("revoke-tenant-key", http.MethodDelete, "/keys/{name}", "Revoke a tenant's API key",
+		Op: op("revoke-tenant-key", http.MethodDelete, "/keys/{name}", "Revoke a tenant's API key",
 			"Also revokes the keys that it replaced. All servers reject them within five seconds."),
-		problems:  []int{http.StatusNotFound, http.StatusConflict},
-		successes: []success{{status: http.StatusOK, doc: "The key was revoked", body: api.RevokedKey{}}},
-		query:     limitsReason(),
-		serve:     a.revokeKey,
+		Problems:  []int{http.StatusNotFound, http.StatusConflict},
+		Successes: route.OK[api.RevokedKey]("The key was revoked"),
+		Query:     []route.Parameter{reasonParameter()},
+		Serve:     a.revokeKey,
 	}, {
-		op: op("set-tenant-senders", http.MethodPut, "/senders", "Replace a tenant's allowed senders",
+		Op: op("set-tenant-senders", http.MethodPut, "/senders", "Replace a tenant's allowed senders",
 			"The tenant's emails may use these senders and those that EMAIL_SENDERS lists for it. Any other from is refused, "+
 				"even if the list is empty."),
-		body: &bodyType{
-			model: setSendersBody{}, response: api.TenantSenders{}, example: `{"senders": ["acme.example", "billing@pay.example"]}`, maxBytes: maxBodyBytes,
-		},
-		problems: []int{http.StatusConflict}, successes: list,
-		serve: setSenders,
+		Body:     route.Resource[setSendersBody, api.TenantSenders](`{"senders": ["acme.example", "billing@pay.example"]}`),
+		Problems: []int{http.StatusConflict}, Successes: list,
+		Serve: setSenders,
 	}, {
-		op: op("get-tenant-senders", http.MethodGet, "/senders", "Get a tenant's allowed senders",
+		Op: op("get-tenant-senders", http.MethodGet, "/senders", "Get a tenant's allowed senders",
 			"Returns the stored list, without the entries of EMAIL_SENDERS."),
-		problems: []int{http.StatusNotFound}, successes: list,
-		serve: getSenders,
+		Problems: []int{http.StatusNotFound}, Successes: list,
+		Serve: getSenders,
 	}, {
-		op: op("delete-tenant-senders", http.MethodDelete, "/senders", "Delete a tenant's list of senders",
+		Op: op("delete-tenant-senders", http.MethodDelete, "/senders", "Delete a tenant's list of senders",
 			"Unless EMAIL_SENDERS has a list for the tenant, its emails then come from the configured sender."),
-		problems:  []int{http.StatusNotFound},
-		successes: []success{{status: http.StatusOK, doc: "The list was deleted", body: api.DeletedSenders{}}},
-		query:     limitsReason(),
-		serve:     deleteSenders,
+		Problems:  []int{http.StatusNotFound},
+		Successes: route.OK[api.DeletedSenders]("The list was deleted"),
+		Query:     []route.Parameter{reasonParameter()},
+		Serve:     deleteSenders,
 	}}
 	for i := range routes {
-		routes[i].scope = ScopeTenants
-		routes[i].allTenants = true
+		routes[i].Scope = auth.ScopeTenants
+		routes[i].AllTenants = true
 	}
 	return routes
 }
@@ -107,54 +106,54 @@ func (a *apiHandler) afterKeyChange(ctx context.Context, err error) error {
 	return err
 }
 
-func (a *apiHandler) createKey(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) createKey(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var b createKeyBody
-	if err := c.decode(&b); err != nil {
-		return reply{}, err
+	if err := c.Decode(&b); err != nil {
+		return route.Reply{}, err
 	}
-	key, secret, err := c.client.TenantKeys().Create(ctx, c.request.PathValue("tenant"), b.Name, b.Scopes, b.LifetimeSeconds.Duration(), c.operation(b.Reason))
-	return reply{status: http.StatusCreated, body: encodeKey(&key, secret)}, a.afterKeyChange(ctx, err)
+	key, secret, err := c.Client.TenantKeys().Create(ctx, c.Request.PathValue("tenant"), b.Name, b.Scopes, b.LifetimeSeconds.Duration(), c.Operation(b.Reason))
+	return route.Reply{Status: http.StatusCreated, Body: encodeKey(&key, secret)}, a.afterKeyChange(ctx, err)
 }
 
-func (a *apiHandler) rotateKey(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) rotateKey(ctx context.Context, c *route.Call) (route.Reply, error) {
 	b := rotateKeyBody{GraceSeconds: route.InSeconds(24 * time.Hour)}
-	if err := c.decode(&b); err != nil {
-		return reply{}, err
+	if err := c.Decode(&b); err != nil {
+		return route.Reply{}, err
 	}
-	tenant, name := c.request.PathValue("tenant"), c.request.PathValue("name")
-	key, secret, err := c.client.TenantKeys().Rotate(ctx, tenant, name, b.GraceSeconds.Duration(), c.operation(b.Reason))
-	return reply{body: encodeKey(&key, secret)}, a.afterKeyChange(ctx, err)
+	tenant, name := c.Request.PathValue("tenant"), c.Request.PathValue("name")
+	key, secret, err := c.Client.TenantKeys().Rotate(ctx, tenant, name, b.GraceSeconds.Duration(), c.Operation(b.Reason))
+	return route.Reply{Body: encodeKey(&key, secret)}, a.afterKeyChange(ctx, err)
 }
 
-func (a *apiHandler) revokeKey(ctx context.Context, c *call) (reply, error) {
-	err := c.client.TenantKeys().Revoke(ctx, c.request.PathValue("tenant"), c.request.PathValue("name"), c.operation(c.query.Get("reason")))
-	return reply{body: api.RevokedKey{Revoked: true}}, a.afterKeyChange(ctx, err)
+func (a *apiHandler) revokeKey(ctx context.Context, c *route.Call) (route.Reply, error) {
+	err := c.Client.TenantKeys().Revoke(ctx, c.Request.PathValue("tenant"), c.Request.PathValue("name"), c.Operation(c.Query.Get("reason")))
+	return route.Reply{Body: api.RevokedKey{Revoked: true}}, a.afterKeyChange(ctx, err)
 }
 
-func listKeys(ctx context.Context, c *call) (reply, error) {
-	keys, err := c.client.TenantKeys().List(ctx, c.request.PathValue("tenant"))
+func listKeys(ctx context.Context, c *route.Call) (route.Reply, error) {
+	keys, err := c.Client.TenantKeys().List(ctx, c.Request.PathValue("tenant"))
 	body := api.TenantKeys{Items: make([]api.TenantKey, len(keys))}
 	for i := range keys {
 		body.Items[i] = encodeKey(&keys[i], "")
 	}
-	return reply{body: body}, err
+	return route.Reply{Body: body}, err
 }
 
-func setSenders(ctx context.Context, c *call) (reply, error) {
+func setSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var b setSendersBody
-	if err := c.decode(&b); err != nil {
-		return reply{}, err
+	if err := c.Decode(&b); err != nil {
+		return route.Reply{}, err
 	}
-	list, err := c.client.TenantSenders().Set(ctx, c.request.PathValue("tenant"), b.Senders, c.operation(b.Reason))
-	return reply{body: api.TenantSenders{Senders: list}}, err
+	list, err := c.Client.TenantSenders().Set(ctx, c.Request.PathValue("tenant"), b.Senders, c.Operation(b.Reason))
+	return route.Reply{Body: api.TenantSenders{Senders: list}}, err
 }
 
-func getSenders(ctx context.Context, c *call) (reply, error) {
-	list, err := c.client.TenantSenders().Get(ctx, c.request.PathValue("tenant"))
-	return reply{body: api.TenantSenders{Senders: list}}, err
+func getSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
+	list, err := c.Client.TenantSenders().Get(ctx, c.Request.PathValue("tenant"))
+	return route.Reply{Body: api.TenantSenders{Senders: list}}, err
 }
 
-func deleteSenders(ctx context.Context, c *call) (reply, error) {
-	err := c.client.TenantSenders().Delete(ctx, c.request.PathValue("tenant"), c.operation(c.query.Get("reason")))
-	return reply{body: api.DeletedSenders{Deleted: true}}, err
+func deleteSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
+	err := c.Client.TenantSenders().Delete(ctx, c.Request.PathValue("tenant"), c.Operation(c.Query.Get("reason")))
+	return route.Reply{Body: api.DeletedSenders{Deleted: true}}, err
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -23,44 +25,43 @@ func enumOf[T ~string](words ...T) *huma.Schema {
 	return schema
 }
 
-func (a *apiHandler) deliverabilityEndpoint() endpoint {
-	text, moment := &huma.Schema{Type: huma.TypeString}, &huma.Schema{Type: huma.TypeString, Format: "date-time"}
-	return endpoint{
-		op: huma.Operation{
+func (a *apiHandler) deliverabilityEndpoint() route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "get-deliverability", Method: http.MethodGet, Path: "/deliverability", Summary: "Count deliveries, bounces and complaints",
 			Description: "Counts sent jobs by delivery state, with the most hard bounces and complaints first. A request counts for about " +
 				"a second, newest jobs first. If nextCursor is not null, continue with it and add up the pages.",
 			Tags: []string{tagNotifications},
 		},
-		scope: ScopeRead,
-		query: []parameter{
-			{"by", "Count each tenant and channel (the default), or also each group or category", enumOf("tenant", "group", "category")},
-			{"tenant", "Filter by tenant. The default is every tenant that the caller can access", text},
-			{"channel", "Filter by channel", text},
-			{"group", "Filter by group", text},
-			{"category", "Filter by category", text},
-			{"since", "Include only jobs created at or after this time", moment},
-			{"until", "Include only jobs created before this time", moment},
-			{"cursor", "The nextCursor of the previous page. The filters must be the same", text},
+		Scope: auth.ScopeRead,
+		Query: []route.Parameter{
+			{Name: "by", Doc: "Count each tenant and channel (the default), or also each group or category", Schema: enumOf("tenant", "group", "category")},
+			route.Text("tenant", "Filter by tenant. The default is every tenant that the caller can access"),
+			route.Text("channel", "Filter by channel"),
+			route.Text("group", "Filter by group"),
+			route.Text("category", "Filter by category"),
+			route.Time("since", "Include only jobs created at or after this time"),
+			route.Time("until", "Include only jobs created before this time"),
+			route.Text("cursor", "The nextCursor of the previous page. The filters must be the same"),
 		},
-		successes: []success{{status: http.StatusOK, doc: "The counts of a range of jobs", body: api.Deliverability{}, headers: fromReplica()}},
-		serve:     a.deliverability,
+		Successes: route.OK[api.Deliverability]("The counts of a range of jobs", replicaAgeHeader),
+		Serve:     a.deliverability,
 	}
 }
 
-func (a *apiHandler) deliverability(ctx context.Context, c *call) (reply, error) {
-	since, sinceErr := c.queryTime("since")
-	until, untilErr := c.queryTime("until")
+func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.Reply, error) {
+	since, sinceErr := queryTime(c, "since")
+	until, untilErr := queryTime(c, "until")
 	if err := cmp.Or(sinceErr, untilErr); err != nil {
-		return reply{}, err
+		return route.Reply{}, err
 	}
-	by := c.query.Get("by")
+	by := c.Query.Get("by")
 	if by != "" && by != "tenant" && by != "group" && by != "category" {
-		return reply{}, invalidRequest("by", "must be tenant, group or category")
+		return route.Reply{}, invalidRequest("by", "must be tenant, group or category")
 	}
-	page, err := c.client.Deliverability(ctx, notifyq.DeliverabilityParams{
-		Tenant: c.query.Get("tenant"), Channel: a.channel(c.query.Get("channel")), Group: c.query.Get("group"), Category: c.query.Get("category"),
-		Since: since, Until: until, ByGroup: by == "group", ByCategory: by == "category", Cursor: c.query.Get("cursor"),
+	page, err := c.Client.Deliverability(ctx, notifyq.DeliverabilityParams{
+		Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel")), Group: c.Query.Get("group"), Category: c.Query.Get("category"),
+		Since: since, Until: until, ByGroup: by == "group", ByCategory: by == "category", Cursor: c.Query.Get("cursor"),
 	})
 	body := api.Deliverability{Items: make([]api.DeliverabilityCounts, len(page.Items)), NextCursor: api.Text(page.Next), ScannedTo: api.At(page.ScannedTo)}
 	for i := range page.Items {
@@ -70,5 +71,5 @@ func (a *apiHandler) deliverability(ctx context.Context, c *call) (reply, error)
 			Sent: n.Sent, Delivered: n.Delivered, Bounced: n.Bounced, HardBounced: n.HardBounced, Complained: n.Complained, Dropped: n.Dropped,
 		})
 	}
-	return reply{body: body}, err
+	return route.Reply{Body: body}, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 )
@@ -87,72 +88,100 @@ func (timeSchema) Schema(huma.Registry) *huma.Schema {
 	return &huma.Schema{Type: huma.TypeString, Format: "date-time", Examples: []any{"2030-01-31T09:30:00.000000Z"}}
 }
 
-// document builds an endpoint's OpenAPI operation.
-func (a *apiHandler) document(e endpoint) *huma.Operation {
-	op := e.op
-	op.Description = strings.TrimSpace(op.Description + " Required scope: " + strings.Join(append([]string{string(e.scope)}, e.also...), " and ") + ".")
-	if e.allTenants {
+// document builds the OpenAPI operation of a route for API keys.
+func (a *apiHandler) document(e *route.Route) *huma.Operation {
+	op := e.Op
+	scopes := string(e.Scope)
+	for _, further := range e.Also {
+		scopes += " and " + string(further)
+	}
+	op.Description = strings.TrimSpace(op.Description + " Required scope: " + scopes + ".")
+	if e.AllTenants {
 		op.Description += " Requires a key with access to all tenants."
 	}
-	if e.requiresReason {
+	if a.requiresReason(e) {
 		op.Description += " This server requires a reason."
 	}
 	op.Security = []map[string][]string{{securityScheme: {}}}
-	op.Parameters = append(a.pathParameters(op.Path), queryParameters(e.query)...)
-	if e.body != nil {
-		op.RequestBody = a.documentBody(e.body)
+	op.Parameters = append(a.pathParameters(op.Path), queryParameters(e.Query)...)
+	if e.Body != nil {
+		op.RequestBody = a.documentBody(e.Body)
 	}
 	op.Responses = map[string]*huma.Response{}
-	for _, s := range e.successes {
-		op.Responses[statusText(s.status)] = a.documentSuccess(s)
-		if e.changes() || e.warns {
-			a.documentWarning(s.body)
+	for _, s := range e.Successes {
+		op.Responses[statusText(s.Status)] = a.documentSuccess(s)
+		if changes(e) || e.Warns {
+			a.documentWarning(s.Type)
 		}
 	}
-	for _, status := range e.allProblems() {
-		op.Responses[statusText(status)] = a.ProblemResponse(status)
+	for _, status := range allProblems(e) {
+		op.Responses[statusText(status)] = a.problemResponse(status)
 	}
 	return &op
 }
 
-func (a *apiHandler) documentBody(t *bodyType) *huma.RequestBody {
-	if t.anyText {
-		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{
-			"text/plain": {Schema: &huma.Schema{Type: huma.TypeString}, Example: t.example},
-		}}
+const userScheme = "userToken"
+
+// documentForEndUsers is like document, for a route whose credential is a user's token.
+func (a *apiHandler) documentForEndUsers(e *route.Route) *huma.Operation {
+	a.huma.OpenAPI().Components.SecuritySchemes[userScheme] = &huma.SecurityScheme{
+		Type: "http", Scheme: "bearer", Description: "An expiring token for one user. It is not an API key.",
 	}
-	if t.isCSV() {
-		return &huma.RequestBody{Required: true, Content: csvContent()}
+	op := a.document(e)
+	op.Description, op.Security = e.Op.Description, []map[string][]string{{userScheme: {}}}
+	return op
+}
+
+// documentHandler adds only the responses to a route's operation, because its handler has none of the common checks.
+func (a *apiHandler) documentHandler(e *route.Route) *huma.Operation {
+	op := e.Op
+	if op.Security == nil {
+		op.Security = []map[string][]string{}
 	}
-	reference := a.schemaOf(t.model)
+	op.Responses = map[string]*huma.Response{}
+	for _, s := range e.Successes {
+		op.Responses[statusText(s.Status)] = &huma.Response{Description: s.Doc, Content: a.content(&s)}
+	}
+	for _, status := range slices.Concat(e.Problems, []int{http.StatusInternalServerError}) {
+		op.Responses[statusText(status)] = a.problemResponse(status)
+	}
+	return &op
+}
+
+func (a *apiHandler) documentBody(t *route.Body) *huma.RequestBody {
+	if t.File != "" {
+		file := &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeString}}
+		if t.Example != "" {
+			file.Example = t.Example
+		}
+		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{t.File: file}}
+	}
+	reference := a.schemaOf(t.Type)
 	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(reference.Ref)
-	for name, doc := range t.doc {
-		schema.Properties[name].Description = doc
-	}
 	documentOptional(a.huma.OpenAPI().Components.Schemas, schema)
-	if t.response != nil {
-		a.documentReadOnly(schema, t.response)
+	if t.Response != nil {
+		a.documentReadOnly(schema, t.Response)
 	}
 	return &huma.RequestBody{
-		Required: !t.optional,
+		Required: !t.Optional,
 		Content: map[string]*huma.MediaType{
-			"application/json": {Schema: reference, Example: json.RawMessage(t.example)},
+			"application/json": {Schema: reference, Example: json.RawMessage(t.Example)},
 		},
 	}
 }
 
-// allProblems returns every error status of the endpoint.
-func (e *endpoint) allProblems() []int {
+// allProblems returns every error status of the route.
+func allProblems(e *route.Route) []int {
 	statuses := []int{
 		http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests,
 		http.StatusInternalServerError, http.StatusServiceUnavailable,
 	}
-	if e.body != nil {
+	if e.Body != nil {
 		statuses = append(statuses, http.StatusRequestTimeout, http.StatusRequestEntityTooLarge,
 			http.StatusUnsupportedMediaType)
 	}
-	statuses = append(statuses, e.problems...)
-	if slices.Contains(cappedOperations, e.op.OperationID) {
+	statuses = append(statuses, e.Problems...)
+	if slices.Contains(cappedOperations, e.Op.OperationID) {
 		statuses = append(statuses, http.StatusConflict)
 	}
 	slices.Sort(statuses)
@@ -160,7 +189,7 @@ func (e *endpoint) allProblems() []int {
 }
 
 // documentReadOnly adds a response's other members to a request's schema, so that a validating client can send it back.
-func (a *apiHandler) documentReadOnly(request *huma.Schema, response any) {
+func (a *apiHandler) documentReadOnly(request *huma.Schema, response reflect.Type) {
 	a.documentWarning(response)
 	for name, property := range a.huma.OpenAPI().Components.Schemas.SchemaFromRef(a.schemaOf(response).Ref).Properties {
 		if request.Properties[name] == nil && name != "secret" {
@@ -172,23 +201,30 @@ func (a *apiHandler) documentReadOnly(request *huma.Schema, response any) {
 	request.PrecomputeMessages()
 }
 
-func (a *apiHandler) documentSuccess(s success) *huma.Response {
-	if s.body == (csvFile{}) {
-		return &huma.Response{Description: s.doc, Content: csvContent(), Headers: requestIDHeader()}
-	}
-	response := &huma.Response{
-		Description: s.doc,
-		Content:     map[string]*huma.MediaType{"application/json": {Schema: a.schemaOf(s.body)}},
-		Headers:     requestIDHeader(),
-	}
-	for name, doc := range s.headers {
-		response.Headers[name] = stringHeader(doc)
+func (a *apiHandler) documentSuccess(s route.Success) *huma.Response {
+	response := &huma.Response{Description: s.Doc, Content: a.content(&s), Headers: requestIDHeader()}
+	for _, header := range s.Headers {
+		response.Headers[header.Name] = stringHeader(header.Doc)
 	}
 	return response
 }
 
-// documentWarning adds the optional member that reply.encode writes.
-func (a *apiHandler) documentWarning(body any) {
+func (a *apiHandler) content(s *route.Success) map[string]*huma.MediaType {
+	content := map[string]*huma.MediaType{}
+	if s.Type != nil {
+		content["application/json"] = &huma.MediaType{Schema: a.schemaOf(s.Type)}
+	}
+	if s.File != "" {
+		content[s.File] = &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeString}}
+	}
+	if s.File == route.Events {
+		content[s.File].Extensions = map[string]any{"x-ogen-raw-response": true} // ogen would wait for the end of the stream
+	}
+	return content
+}
+
+// documentWarning adds the optional member that response.encode writes.
+func (a *apiHandler) documentWarning(body reflect.Type) {
 	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(a.schemaOf(body).Ref)
 	if schema != nil && schema.Properties != nil && schema.Properties["warning"] == nil {
 		schema.Properties["warning"] = &huma.Schema{
@@ -197,8 +233,8 @@ func (a *apiHandler) documentWarning(body any) {
 	}
 }
 
-// ProblemResponse documents an error response.
-func (a *apiHandler) ProblemResponse(status int) *huma.Response {
+// problemResponse documents an error response.
+func (a *apiHandler) problemResponse(status int) *huma.Response {
 	response := &huma.Response{
 		Description: http.StatusText(status),
 		Content:     map[string]*huma.MediaType{httpserver.ContentTypeProblem: {Schema: a.problemSchema}},
@@ -229,8 +265,7 @@ func stringHeader(doc string) *huma.Header {
 	return &huma.Header{Description: doc, Schema: headerSchema}
 }
 
-func (a *apiHandler) schemaOf(value any) *huma.Schema {
-	t := reflect.TypeOf(value)
+func (a *apiHandler) schemaOf(t reflect.Type) *huma.Schema {
 	return a.huma.OpenAPI().Components.Schemas.Schema(t, true, t.Name())
 }
 
@@ -251,10 +286,10 @@ func (a *apiHandler) pathParameters(path string) []*huma.Param {
 	return params
 }
 
-func queryParameters(known []parameter) []*huma.Param {
+func queryParameters(known []route.Parameter) []*huma.Param {
 	params := make([]*huma.Param, len(known))
 	for i, p := range known {
-		params[i] = &huma.Param{Name: p.name, In: "query", Description: p.doc, Schema: p.schema}
+		params[i] = &huma.Param{Name: p.Name, In: "query", Description: p.Doc, Schema: p.Schema}
 	}
 	return params
 }
@@ -356,8 +391,8 @@ const aboutWebhooks = "Sent to the operator's webhook and to tenants' endpoints,
 
 // documentWebhooks describes the requests that workers send, by topic.
 func (a *apiHandler) documentWebhooks() {
-	job, report := a.schemaOf(api.JobWebhook{}), a.schemaOf(api.ReportWebhook{})
-	suppression := a.schemaOf(api.SuppressionWebhook{})
+	job, report := a.schemaOf(reflect.TypeFor[api.JobWebhook]()), a.schemaOf(reflect.TypeFor[api.ReportWebhook]())
+	suppression := a.schemaOf(reflect.TypeFor[api.SuppressionWebhook]())
 	webhooks := map[string]*huma.PathItem{}
 	add := func(topic, summary string, body *huma.Schema) {
 		webhooks[topic] = &huma.PathItem{Post: &huma.Operation{
@@ -378,7 +413,7 @@ func (a *apiHandler) documentWebhooks() {
 	add(notifyq.TopicBounced, "A notification bounced", report)
 	add(notifyq.TopicComplained, "A recipient reported spam", report)
 	add(notifyq.TopicDropped, "A provider discarded a notification", report)
-	add(notifyq.TopicRequestFinished, "An idempotency key has an outcome", a.schemaOf(api.RequestWebhook{}))
+	add(notifyq.TopicRequestFinished, "An idempotency key has an outcome", a.schemaOf(reflect.TypeFor[api.RequestWebhook]()))
 	add(notifyq.TopicSuppressionAdded, "An address was suppressed automatically, or unsubscribed", suppression)
 	add(notifyq.TopicSuppressionRemoved, "An opt-out ended", suppression)
 	for topic, summary := range map[string]string{
@@ -387,10 +422,10 @@ func (a *apiHandler) documentWebhooks() {
 		notifyq.TopicNoticeWithdrawn: "Notices were retracted, or their scheduled inbox items were removed",
 		notifyq.TopicContactChanged:  "A stored user's device or address was added or removed",
 	} {
-		add(topic, summary, a.schemaOf(api.RestoreWebhook{}))
+		add(topic, summary, a.schemaOf(reflect.TypeFor[api.RestoreWebhook]()))
 		webhooks[topic].Post.Description = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
 	}
-	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", a.schemaOf(api.TestWebhook{}))
+	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", a.schemaOf(reflect.TypeFor[api.TestWebhook]()))
 	webhooks[notifyq.TopicWebhookTest].Post.Description = "Sent only to the tenant's endpoint that is being tested."
 	a.huma.OpenAPI().Webhooks = webhooks
 }

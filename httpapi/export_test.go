@@ -21,8 +21,8 @@ type OperatorAction struct {
 
 func OperatorActions() (actions []OperatorAction) {
 	for _, e := range newAPI(Config{Client: new(notifyq.Client)}).endpoints() {
-		if e.changes() {
-			actions = append(actions, OperatorAction{e.op.Method, e.op.Path, e.body != nil, e.takesReason()})
+		if changes(&e) {
+			actions = append(actions, OperatorAction{e.Op.Method, e.Op.Path, e.Body != nil, takesReason(&e)})
 		}
 	}
 	return actions

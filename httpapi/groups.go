@@ -7,95 +7,94 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
-func ownerQuery() []parameter {
-	return []parameter{{"tenant", "The tenant, if the caller has access to all tenants. The default is no tenant", &huma.Schema{Type: huma.TypeString}}}
+func ownerQuery() []route.Parameter {
+	return []route.Parameter{route.Text("tenant", "The tenant, if the caller has access to all tenants. The default is no tenant")}
 }
 
 // owner returns the client for the tenant in ownerQuery. Its methods fail if the caller may not access that tenant.
-func (c *call) owner() *notifyq.Client {
-	if tenant := c.query.Get("tenant"); tenant != "" {
-		return c.client.ForTenant(tenant)
+func owner(c *route.Call) *notifyq.Client {
+	if tenant := c.Query.Get("tenant"); tenant != "" {
+		return c.Client.ForTenant(tenant)
 	}
-	return c.client
+	return c.Client
 }
 
-func groupQuery() []parameter {
-	return append(ownerQuery(), parameter{
-		"allTenants", "Address the group in every tenant. Requires access to all tenants", &huma.Schema{Type: huma.TypeBoolean},
-	})
+func groupQuery() []route.Parameter {
+	return append(ownerQuery(), route.Boolean("allTenants", "Address the group in every tenant. Requires access to all tenants"))
 }
 
-// group returns the group that the path and groupQuery select.
-func (c *call) group() (notifyq.Group, error) {
-	g := c.client.Group(c.request.PathValue("group"))
+// selectedGroup returns the group that the path and groupQuery select.
+func selectedGroup(c *route.Call) (notifyq.Group, error) {
+	g := c.Client.Group(c.Request.PathValue("group"))
 	var all bool
-	switch err := readBoolParameter(c.query, "allTenants", &all); {
+	switch err := readBoolParameter(c.Query, "allTenants", &all); {
 	case err != nil:
 		return g, err
-	case all && !c.allTenants:
+	case all && !c.AllTenants:
 		return g, forbidden(codeTenantKey, "allTenants requires access to all tenants, but your credentials are restricted to one.")
-	case all && c.query.Has("tenant"):
+	case all && c.Query.Has("tenant"):
 		return g, invalidRequest("allTenants", "must not be combined with tenant")
 	case all:
 		return g.InAllTenants(), nil
-	case c.query.Has("tenant"):
-		return g.InTenant(c.query.Get("tenant")), nil
+	case c.Query.Has("tenant"):
+		return g.InTenant(c.Query.Get("tenant")), nil
 	}
 	return g, nil
 }
 
-func listGroupsEndpoint() endpoint {
-	text := &huma.Schema{Type: huma.TypeString}
-	return endpoint{
-		op: huma.Operation{
+func listGroupsEndpoint() route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "list-groups", Method: http.MethodGet, Path: "/groups", Summary: "List groups", Tags: []string{tagNotifications},
 			Description: "Returns the groups that have jobs, ordered by name and then by tenant. A tenant's key sees only its own groups.",
 		},
-		scope: ScopeRead,
-		query: []parameter{
-			{"tenant", "Filter by tenant. The default is every tenant that the caller can see", text},
-			{"prefix", "Filter by the start of the name, which is case-sensitive", text},
-			{"limit", "The page size, from 1 to 1,000. Defaults to 50", &huma.Schema{Type: huma.TypeInteger}},
-			{"cursor", "The nextCursor of the previous page", text},
+		Scope: auth.ScopeRead,
+		Query: []route.Parameter{
+			route.Text("tenant", "Filter by tenant. The default is every tenant that the caller can see"),
+			route.Text("prefix", "Filter by the start of the name, which is case-sensitive"),
+			route.Integer("limit", "The page size, from 1 to 1,000. Defaults to 50"),
+			route.Text("cursor", "The nextCursor of the previous page"),
 		},
-		successes: []success{{status: http.StatusOK, doc: "A page of groups", body: api.GroupPage{}}},
-		serve: func(ctx context.Context, c *call) (reply, error) {
-			limit, err := readLimit(c.query)
+		Successes: route.OK[api.GroupPage]("A page of groups"),
+		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
+			limit, err := c.Limit()
 			if err != nil {
-				return reply{}, err
+				return route.Reply{}, err
 			}
-			groups, next, err := c.client.ListGroups(ctx, notifyq.ListGroupsParams{
-				Tenant: c.query.Get("tenant"), Prefix: c.query.Get("prefix"), Limit: limit, Cursor: c.query.Get("cursor"),
+			groups, next, err := c.Client.ListGroups(ctx, notifyq.ListGroupsParams{
+				Tenant: c.Query.Get("tenant"), Prefix: c.Query.Get("prefix"), Limit: limit, Cursor: c.Query.Get("cursor"),
 			})
 			page := api.GroupPage{Items: make([]api.GroupSummary, len(groups)), NextCursor: api.Text(next)}
 			for i, g := range groups {
 				page.Items[i] = api.GroupSummary{Name: g.Name, Tenant: api.Text(g.Tenant), LastJobAt: api.At(g.LastJobAt), PausedAt: api.At(g.PausedAt)}
 			}
-			return reply{body: page}, err
+			return route.Reply{Body: page}, err
 		},
 	}
 }
 
-func groupProgressEndpoint() endpoint {
-	return endpoint{
-		op: huma.Operation{
+func groupProgressEndpoint() route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "get-group", Method: http.MethodGet, Path: "/groups/{group}", Summary: "Get a group's progress",
 			Description: "Counts the group's jobs by status and estimates when the last one will finish.", Tags: []string{tagNotifications},
 		},
-		scope:     ScopeRead,
-		query:     groupQuery(),
-		successes: []success{{status: http.StatusOK, doc: "The group's progress", body: api.GroupProgress{}}},
-		problems:  []int{http.StatusNotFound},
-		serve: func(ctx context.Context, c *call) (reply, error) {
-			g, err := c.group()
+		Scope:     auth.ScopeRead,
+		Query:     groupQuery(),
+		Successes: route.OK[api.GroupProgress]("The group's progress"),
+		Problems:  []int{http.StatusNotFound},
+		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
+			g, err := selectedGroup(c)
 			if err != nil {
-				return reply{}, err
+				return route.Reply{}, err
 			}
 			p, err := g.Progress(ctx)
-			return reply{body: api.GroupProgress{
+			return route.Reply{Body: api.GroupProgress{
 				Total: p.Total, Pending: p.Pending, Processing: p.Processing, Sent: p.Sent, Failed: p.Failed, DeadLettered: p.DeadLettered,
 				Cancelled: p.Cancelled, Digested: p.Digested, Cancelling: p.Cancelling, PausedAt: api.At(p.PausedAt), EstimatedEnd: api.At(p.EstimatedEnd),
 				PausedInAllTenants: p.PausedInAllTenants, Tenants: p.Tenants, InboxItems: p.InboxItems, Warning: p.Warning,
@@ -104,12 +103,12 @@ func groupProgressEndpoint() endpoint {
 	}
 }
 
-func pauseGroupEndpoint() endpoint {
+func pauseGroupEndpoint() route.Route {
 	return groupActionEndpoint("pause", "Pause a group", "Stops the group's jobs within two seconds, including jobs that are scheduled later.",
 		setGroupPaused(true))
 }
 
-func resumeGroupEndpoint() endpoint {
+func resumeGroupEndpoint() route.Route {
 	return groupActionEndpoint("resume", "Resume a group",
 		"Ends a pause. A pause in all tenants and a tenant's own pause are independent, and each must be ended.", setGroupPaused(false))
 }
@@ -121,7 +120,7 @@ func setGroupPaused(paused bool) func(context.Context, notifyq.Group, notifyq.Op
 	}
 }
 
-func cancelGroupEndpoint() endpoint {
+func cancelGroupEndpoint() route.Route {
 	return groupActionEndpoint("cancel", "Cancel a group", "Cancels the group's unfinished jobs and ends a pause. Sending stops within two seconds.",
 		func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (api.GroupCancelled, error) {
 			done, err := g.Cancel(ctx, op)
@@ -132,28 +131,27 @@ func cancelGroupEndpoint() endpoint {
 		})
 }
 
-func groupActionEndpoint[Body any](action, summary, description string, act func(context.Context, notifyq.Group, notifyq.Operation) (Body, error)) endpoint {
-	var model Body
-	return endpoint{
-		op: huma.Operation{
+func groupActionEndpoint[Body any](action, summary, description string, act func(context.Context, notifyq.Group, notifyq.Operation) (Body, error)) route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: action + "-group", Method: http.MethodPost, Path: "/groups/{group}/" + action, Summary: summary,
 			Description: description, Tags: []string{tagNotifications},
 		},
-		scope:     ScopeOperate,
-		query:     groupQuery(),
-		body:      reasonOnly(),
-		successes: []success{{status: http.StatusOK, doc: "The result", body: model}},
-		serve: func(ctx context.Context, c *call) (reply, error) {
+		Scope:     auth.ScopeOperate,
+		Query:     groupQuery(),
+		Body:      reasonOnly(),
+		Successes: route.OK[Body]("The result"),
+		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
 			reason, err := decodeReason(c)
 			if err != nil {
-				return reply{}, err
+				return route.Reply{}, err
 			}
-			g, err := c.group()
+			g, err := selectedGroup(c)
 			if err != nil {
-				return reply{}, err
+				return route.Reply{}, err
 			}
-			body, err := act(ctx, g, c.operation(reason))
-			return reply{body: body}, err
+			body, err := act(ctx, g, c.Operation(reason))
+			return route.Reply{Body: body}, err
 		},
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/route"
 )
 
 const (
@@ -68,7 +70,7 @@ type Config struct {
 	PoolSize int
 }
 
-// apiHandler holds the state shared by all endpoints.
+// apiHandler holds the state shared by all routes.
 type apiHandler struct {
 	http.Handler // mux, wrapped in middleware
 
@@ -108,18 +110,17 @@ func newAPI(cfg Config) *apiHandler {
 	a := &apiHandler{cfg: cfg, mux: http.NewServeMux(), quotas: newQuotas(&cfg)}
 	a.Handler = httpserver.Wrap(cfg.Logger, httpserver.Routes(a.mux))
 	a.huma = humago.New(a.mux, huma.Config{OpenAPI: newDocument()})
-	a.problemSchema = a.schemaOf(httpserver.Problem{})
-	for _, e := range a.endpoints() {
-		a.add(e)
-	}
+	a.problemSchema = a.schemaOf(reflect.TypeFor[httpserver.Problem]())
+	a.Add(a.endpoints()...)
+	a.documentNotification()
 	a.documentCodes()
 	a.documentCustomPayloads()
 	a.documentWebhooks()
 	return a
 }
 
-func (a *apiHandler) endpoints() []endpoint {
-	return slices.Concat([]endpoint{
+func (a *apiHandler) endpoints() []route.Route {
+	return slices.Concat([]route.Route{
 		a.scheduleEndpoint(), a.batchEndpoint(), a.storeContentEndpoint(),
 		a.listEndpoint(), a.getEndpoint(), a.attemptsEndpoint(), a.explainEndpoint(), a.searchEndpoint(),
 		a.cancelEndpoint(), a.retryEndpoint(), a.bulkRetryEndpoint(),
@@ -133,12 +134,6 @@ func (a *apiHandler) endpoints() []endpoint {
 		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
 	}, a.backendEndpoints(),
 		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), a.purgeEndpoints())
-}
-
-// Handle adds a route that does its own authentication, if any. A request is evictable until its body is read, so that slow
-// senders cannot occupy the connections that API keys need.
-func (a *apiHandler) Handle(op *huma.Operation, serve http.HandlerFunc) {
-	a.register(op, a.withMemory(httpserver.EvictableUntilRead(serve)))
 }
 
 // withMemory lets serve find the memory budget with httpserver.Memory.

@@ -12,8 +12,9 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-func notificationDocs() map[string]string {
-	return map[string]string{
+// documentNotification adds the descriptions that are too long for struct tags.
+func (a *apiHandler) documentNotification() {
+	docs := map[string]string{
 		"idempotencyKey": "Identifies the request within the tenant, so that it can be retried safely. Must be 1 to 255 bytes, " +
 			"not blank and free of control characters. Keys are compared byte by byte",
 		"recipient": "An email address with an optional display name, a phone number, a device token or an ID. Must be 1 to 320 " +
@@ -44,6 +45,10 @@ func notificationDocs() map[string]string {
 		"fallback":  "A second message, which is sent if this notification fails or misses a deadline",
 		"digest": "Collects this notification into one summary per user, recipient, channel, category and key. The payload " +
 			"must be at most 64 KiB and reference no content. Cannot be combined with sensitive or fallback",
+	}
+	schema := a.huma.OpenAPI().Components.Schemas.Map()["Notification"]
+	for name, doc := range docs {
+		schema.Properties[name].Description = doc
 	}
 }
 

@@ -14,35 +14,39 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
 const policyExample = `{"limits": [{"max": 2, "windowSeconds": 86400}], "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`
 
-func (a *apiHandler) policyEndpoints() []endpoint {
-	text := &huma.Schema{Type: huma.TypeString}
+func (a *apiHandler) policyEndpoints() []route.Route {
 	tenant := policyTenant()
 	const path = "/policies/{category}"
-	return []endpoint{{
-		op: huma.Operation{
+	return []route.Route{{
+		Op: huma.Operation{
 			OperationID: "list-policies", Method: http.MethodGet, Path: "/policies", Summary: "List category policies", Tags: []string{tagPolicies},
 			Description: "Returns up to 100 policies: the defaults, then the overrides of one tenant or all.",
 		},
-		scope:     ScopeRead,
-		query:     []parameter{tenant, {"cursor", "The nextCursor of the previous page", text}},
-		successes: []success{{status: http.StatusOK, doc: "A page of policies", body: api.Policies{}}},
-		serve:     listPolicies,
+		Scope: auth.ScopeRead,
+		Query: []route.Parameter{
+			tenant,
+			route.Text("cursor", "The nextCursor of the previous page"),
+		},
+		Successes: route.OK[api.Policies]("A page of policies"),
+		Serve:     listPolicies,
 	}, {
-		op: huma.Operation{
+		Op: huma.Operation{
 			OperationID: "get-policy", Method: http.MethodGet, Path: path, Summary: "Get a category's policy", Tags: []string{tagPolicies},
 			Description: "Returns the policy in effect for the tenant or, without a tenant, the default.",
 		},
-		scope:     ScopeRead,
-		query:     []parameter{tenant},
-		successes: []success{{status: http.StatusOK, doc: "The policy", body: api.StoredPolicy{}}},
-		problems:  []int{http.StatusNotFound},
-		serve:     getPolicy,
+		Scope:     auth.ScopeRead,
+		Query:     []route.Parameter{tenant},
+		Successes: route.OK[api.StoredPolicy]("The policy"),
+		Problems:  []int{http.StatusNotFound},
+		Serve:     getPolicy,
 	}, policyChange(huma.Operation{
 		OperationID: "set-policy", Method: http.MethodPut, Path: path, Summary: "Set a category's policy",
 		Description: "Creates or replaces the tenant's override or, without a tenant, the default. An override replaces the whole " +
@@ -52,91 +56,94 @@ func (a *apiHandler) policyEndpoints() []endpoint {
 		Description: "Omitted and null members stay unchanged. false, 0, an empty string or an empty array removes a value. An array " +
 			"replaces the stored one. A missing policy is created, and a tenant's first override starts as a copy of the default.",
 	}, `{"unsubscribe": true}`, updatePolicy), {
-		op: huma.Operation{
+		Op: huma.Operation{
 			OperationID: "dry-run-policy", Method: http.MethodPost, Path: path + "/dry-run", Summary: "Try a category's policy", Tags: []string{tagPolicies},
 			Description: "Validates a policy without storing it, and counts the pending jobs that would expire. Repeat the request " +
 				"until nextCursor is null, and add up the counts.",
 		},
-		scope: ScopeOperate,
-		query: []parameter{
+		Scope: auth.ScopeOperate,
+		Query: []route.Parameter{
 			tenant,
-			{"cursor", "The nextCursor of the previous response", text},
-			{"update", "Apply the body to the stored policy, as PATCH does", &huma.Schema{Type: huma.TypeBoolean}},
+			route.Text("cursor", "The nextCursor of the previous response"),
+			route.Boolean("update", "Apply the body to the stored policy, as PATCH does"),
 		},
-		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: `{"expireAfterSeconds": 600}`, maxBytes: maxBodyBytes},
-		successes: []success{{status: http.StatusOK, doc: "The count", body: api.PolicyDryRun{}}},
-		serve:     dryRunPolicy, dryRun: true,
+		Body:      route.Resource[api.Policy, api.StoredPolicy](`{"expireAfterSeconds": 600}`),
+		Successes: route.OK[api.PolicyDryRun]("The count"),
+		Serve:     dryRunPolicy, DryRun: true,
 	}, {
-		op: huma.Operation{
+		Op: huma.Operation{
 			OperationID: "delete-policy", Method: http.MethodDelete, Path: path, Summary: "Delete a category's policy", Tags: []string{tagPolicies},
 			Description: "Deletes the tenant's override or, without a tenant, the default. Waiting jobs are checked again.",
 		},
-		scope:     ScopeOperate,
-		query:     []parameter{tenant, {"reason", "The reason, recorded in the audit log with the caller's name. At most 255 bytes", text}},
-		successes: []success{{status: http.StatusOK, doc: "The policy was deleted", body: api.DeletedPolicy{}}},
-		problems:  []int{http.StatusNotFound},
-		serve:     deletePolicy,
+		Scope: auth.ScopeOperate,
+		Query: []route.Parameter{
+			tenant,
+			reasonParameter(),
+		},
+		Successes: route.OK[api.DeletedPolicy]("The policy was deleted"),
+		Problems:  []int{http.StatusNotFound},
+		Serve:     deletePolicy,
 	}}
 }
 
-func policyTenant() parameter {
-	return parameter{"tenant", "Act as this tenant. Defaults to the key's tenant, if it has one", &huma.Schema{Type: huma.TypeString}}
+func policyTenant() route.Parameter {
+	return route.Text("tenant", "Act as this tenant. Defaults to the key's tenant, if it has one")
 }
 
 // policyChange returns an endpoint that stores a policy.
-func policyChange(op huma.Operation, example string, serve func(context.Context, *call) (reply, error)) endpoint {
+func policyChange(op huma.Operation, example string, serve route.Serve) route.Route {
 	op.Tags = []string{tagPolicies}
-	return endpoint{
-		op:        op,
-		scope:     ScopeOperate,
-		query:     []parameter{policyTenant()},
-		body:      &bodyType{model: api.Policy{}, response: api.StoredPolicy{}, example: example, maxBytes: maxBodyBytes},
-		successes: []success{{status: http.StatusOK, doc: "The policy now in effect", body: api.StoredPolicy{}}},
-		serve:     serve,
+	return route.Route{
+		Op:        op,
+		Scope:     auth.ScopeOperate,
+		Query:     []route.Parameter{policyTenant()},
+		Body:      route.Resource[api.Policy, api.StoredPolicy](example),
+		Successes: route.OK[api.StoredPolicy]("The policy now in effect"),
+		Serve:     serve,
 	}
 }
 
-func (c *call) policies() notifyq.Policies {
-	if c.query.Has("tenant") {
-		return c.client.ForTenant(c.query.Get("tenant")).Policies()
+func policiesOf(c *route.Call) notifyq.Policies {
+	if c.Query.Has("tenant") {
+		return c.Client.ForTenant(c.Query.Get("tenant")).Policies()
 	}
-	return c.client.Policies()
+	return c.Client.Policies()
 }
 
-func listPolicies(ctx context.Context, c *call) (reply, error) {
-	page, next, err := c.policies().List(ctx, c.query.Get("cursor"))
+func listPolicies(ctx context.Context, c *route.Call) (route.Reply, error) {
+	page, next, err := policiesOf(c).List(ctx, c.Query.Get("cursor"))
 	body := api.Policies{Items: make([]api.StoredPolicy, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		body.Items[i] = encodePolicy(&page[i])
 	}
-	return reply{body: body}, err
+	return route.Reply{Body: body}, err
 }
 
-func getPolicy(ctx context.Context, c *call) (reply, error) {
-	p, err := c.policies().Get(ctx, c.request.PathValue("category"))
-	return reply{body: encodePolicy(&p)}, err
+func getPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
+	p, err := policiesOf(c).Get(ctx, c.Request.PathValue("category"))
+	return route.Reply{Body: encodePolicy(&p)}, err
 }
 
-func setPolicy(ctx context.Context, c *call) (reply, error) {
-	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (reply, error) {
+func setPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
+	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (route.Reply, error) {
 		var p notifyq.Policy
 		apply(&p)
-		if err := c.policies().Set(ctx, c.request.PathValue("category"), p, c.operation(reason)); err != nil {
-			return reply{}, err
+		if err := policiesOf(c).Set(ctx, c.Request.PathValue("category"), p, c.Operation(reason)); err != nil {
+			return route.Reply{}, err
 		}
 		return getPolicy(ctx, c)
 	})
 }
 
-func updatePolicy(ctx context.Context, c *call) (reply, error) {
-	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (reply, error) {
-		name := c.request.PathValue("category")
-		if err := c.policies().Update(ctx, name, apply, c.operation(reason)); err != nil {
-			return reply{}, err
+func updatePolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
+	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (route.Reply, error) {
+		name := c.Request.PathValue("category")
+		if err := policiesOf(c).Update(ctx, name, apply, c.Operation(reason)); err != nil {
+			return route.Reply{}, err
 		}
-		p, err := c.policies().Get(ctx, name)
+		p, err := policiesOf(c).Get(ctx, name)
 		stored := encodePolicy(&p)
-		return reply{body: stored, warning: ignoredNulls(c.body, &stored)}, err
+		return route.Reply{Body: stored, Warning: ignoredNulls(c.Body, &stored)}, err
 	})
 }
 
@@ -157,46 +164,46 @@ func ignoredNulls(body []byte, p *api.StoredPolicy) string {
 	return "null does not change " + strings.Join(ignored, ", ") + `. To remove a value, send false, 0, "" or [].`
 }
 
-func dryRunPolicy(ctx context.Context, c *call) (reply, error) {
+func dryRunPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var update bool
-	if err := readBoolParameter(c.query, "update", &update); err != nil {
-		return reply{}, err
+	if err := readBoolParameter(c.Query, "update", &update); err != nil {
+		return route.Reply{}, err
 	}
-	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), _ string) (reply, error) {
-		name := c.request.PathValue("category")
+	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), _ string) (route.Reply, error) {
+		name := c.Request.PathValue("category")
 		var p notifyq.Policy
 		if update {
-			stored, err := c.policies().Get(ctx, name)
+			stored, err := policiesOf(c).Get(ctx, name)
 			if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
-				return reply{}, err
+				return route.Reply{}, err
 			}
 			p = stored.Policy
-			if !stored.Override && !c.actsAsOperator() { // a first override does not copy these
+			if !stored.Override && !actsAsOperator(c) { // a first override does not copy these
 				p.Essential, p.ExpireAfter = false, 0
 			}
 		}
 		apply(&p)
-		count, next, err := c.policies().CountExpired(ctx, name, p, c.query.Get("cursor"))
-		return reply{body: api.PolicyDryRun{Expired: count, NextCursor: api.Text(next)}}, err
+		count, next, err := policiesOf(c).CountExpired(ctx, name, p, c.Query.Get("cursor"))
+		return route.Reply{Body: api.PolicyDryRun{Expired: count, NextCursor: api.Text(next)}}, err
 	})
 }
 
 // withPolicy calls use, and translates its validation errors. apply sets the fields that the request contains.
-func withPolicy(ctx context.Context, c *call, use func(apply func(*notifyq.Policy), reason string) (reply, error)) (done reply, _ error) {
+func withPolicy(ctx context.Context, c *route.Call, use func(apply func(*notifyq.Policy), reason string) (route.Reply, error)) (done route.Reply, _ error) {
 	var channels []notifyq.Channel
 	reason, err := decodePolicy(c, new(notifyq.Policy))
 	if err != nil { // the stored policy may name channels that only other servers have
-		if stored, readErr := c.policies().Get(ctx, c.request.PathValue("category")); readErr == nil {
+		if stored, readErr := policiesOf(c).Get(ctx, c.Request.PathValue("category")); readErr == nil {
 			channels = policyChannels(&stored.Policy)
 			reason, err = decodePolicy(c, new(notifyq.Policy), channels...)
 		}
 	}
-	if err = cmp.Or(err, c.checkPolicyIdentity()); err == nil {
+	if err = cmp.Or(err, checkPolicyIdentity(c)); err == nil {
 		done, err = use(func(p *notifyq.Policy) { _, _ = decodePolicy(c, p, channels...) }, reason)
 	}
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		if e.Field == "Essential" && !c.query.Has("tenant") {
-			return reply{}, forbidden(codeTenantKey, "Marking a category as essential requires access to all tenants.")
+		if e.Field == "Essential" && !c.Query.Has("tenant") {
+			return route.Reply{}, forbidden(codeTenantKey, "Marking a category as essential requires access to all tenants.")
 		}
 		if list, member, nested := strings.Cut(e.Field, "]."); nested {
 			e.Field = list + "]." + strings.ToLower(member)
@@ -205,9 +212,9 @@ func withPolicy(ctx context.Context, c *call, use func(apply func(*notifyq.Polic
 	return done, err
 }
 
-func deletePolicy(ctx context.Context, c *call) (reply, error) {
-	category := c.request.PathValue("category")
-	return reply{body: api.DeletedPolicy{Category: category}}, c.policies().Delete(ctx, category, c.operation(c.query.Get("reason")))
+func deletePolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
+	category := c.Request.PathValue("category")
+	return route.Reply{Body: api.DeletedPolicy{Category: category}}, policiesOf(c).Delete(ctx, category, c.Operation(c.Query.Get("reason")))
 }
 
 // dayNames is indexed by time.Weekday, modulo 7.
@@ -238,14 +245,14 @@ func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 }
 
 // checkPolicyIdentity accepts a null tenant anywhere, so that a default policy can be the start of an override.
-func (c *call) checkPolicyIdentity() error {
-	tenant := cmp.Or(c.query.Get("tenant"), c.tenant)
-	if c.actsAsOperator() {
+func checkPolicyIdentity(c *route.Call) error {
+	tenant := cmp.Or(c.Query.Get("tenant"), c.Tenant)
+	if actsAsOperator(c) {
 		tenant = "\x00" // matches no tenant, not even the empty one
 	}
 	return allFaults(
-		checkIdentity(c.body, "category", c.request.PathValue("category"), ""),
-		checkIdentity(c.body, "tenant", tenant, "; to change a tenant's override, add the tenant parameter"),
+		checkIdentity(c.Body, "category", c.Request.PathValue("category"), ""),
+		checkIdentity(c.Body, "tenant", tenant, "; to change a tenant's override, add the tenant parameter"),
 	)
 }
 
@@ -260,10 +267,10 @@ func policyChannels(p *notifyq.Policy) (channels []notifyq.Channel) {
 }
 
 // decodePolicy overwrites the fields of p that the body contains. The body may name the stored channels.
-func decodePolicy(c *call, p *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
+func decodePolicy(c *route.Call, p *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
 	current := encodePolicy(&notifyq.StoredPolicy{Policy: *p})
 	b := current.Policy()
-	if err := c.decode(&b, stored...); err != nil {
+	if err := c.Decode(&b, stored...); err != nil {
 		return "", err
 	}
 	p.Essential = b.Essential

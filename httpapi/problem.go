@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -266,7 +267,7 @@ func (a *apiHandler) documentCodes() {
 	}
 	schemas := a.huma.OpenAPI().Components.Schemas
 	schemas.Map()["ProblemCode"] = known
-	for _, body := range []*huma.Schema{a.schemaOf(httpserver.Problem{}), a.schemaOf(resultErrorBody{})} {
+	for _, body := range []*huma.Schema{a.schemaOf(reflect.TypeFor[httpserver.Problem]()), a.schemaOf(reflect.TypeFor[resultErrorBody]())} {
 		code := schemas.SchemaFromRef(body.Ref).Properties["code"]
 		code.Description = "A ProblemCode. Future versions may add codes, so accept any string"
 		code.AnyOf = []*huma.Schema{{Ref: "#/components/schemas/ProblemCode"}, {Type: huma.TypeString}}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/server/quota"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -55,11 +56,11 @@ func (q *requestQuota) end() {
 
 // acquireSlot waits for storing memory and then for a connection, so that no request holds a connection while it waits
 // for memory.
-func (q *requestQuota) acquireSlot(ctx context.Context, e *endpoint, body []byte) error {
-	if e.grouped && len(body) <= notifyq.MaxPayloadBytes && !content.HasReference(body) { // others are stored alone
+func (q *requestQuota) acquireSlot(ctx context.Context, e *route.Route, body []byte) error {
+	if e.Grouped && len(body) <= notifyq.MaxPayloadBytes && !content.HasReference(body) { // others are stored alone
 		return nil
 	}
-	if len(body) > smallBatchBytes && !e.transfer {
+	if len(body) > smallBatchBytes && !e.Transfer {
 		if err := q.storing.Wait(ctx, int64(len(body))*storingFactor); err != nil {
 			return quotaProblem(err)
 		}

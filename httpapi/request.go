@@ -11,9 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/route"
 )
 
 // Limits of bodies.
@@ -24,37 +23,25 @@ const (
 	maxBodyDepth = 1000
 )
 
-// bodyType describes an endpoint's request body.
-type bodyType struct {
-	model    any               // a value of the type that documents it
-	response any               // if set, a value of the resource's GET response, which is also a valid body
-	doc      map[string]string // field descriptions too long for struct tags
-	example  string
-	maxBytes int64
-	optional bool
-	batch    bool // items succeed or fail individually
-	// anyText lets a csvFile have any format and media type.
-	anyText bool
-}
-
-// readBody reads a JSON body, which may be empty if t allows it. A nil t means that no body is accepted.
-func readBody(w http.ResponseWriter, r *http.Request, t *bodyType, q *requestQuota) ([]byte, error) {
+// readBody reads a body, which may be empty if the route allows it.
+func readBody(w http.ResponseWriter, r *http.Request, e *route.Route, q *requestQuota) ([]byte, error) {
+	t := e.Body
 	if t == nil {
 		return nil, refuseBody(w, r, q)
 	}
-	body, err := readAll(w, r, t.maxBytes, q)
+	body, err := readAll(w, r, e.MaxBodyBytes, q)
 	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
 	switch {
 	case err != nil:
 		return nil, err
-	case t.anyText:
+	case t.File == route.PlainText:
 		return body, nil
-	case t.isCSV():
+	case t.File == route.CSV:
 		return body, checkCSVType(r)
-	case len(body) == 0 && t.optional && !typed(r):
+	case len(body) == 0 && t.Optional && !typed(r):
 		return nil, nil
 	}
-	if err := checkType(r); err != nil || len(body) == 0 && t.optional {
+	if err := checkType(r); err != nil || len(body) == 0 && t.Optional {
 		return nil, err
 	}
 	return body, nil
@@ -130,15 +117,6 @@ const (
 	transferTimeout = 15 * time.Minute
 )
 
-// csvFile is the model of a body that is CSV instead of JSON.
-type csvFile struct{}
-
-func (t *bodyType) isCSV() bool { return t != nil && t.model == csvFile{} }
-
-func csvContent() map[string]*huma.MediaType {
-	return map[string]*huma.MediaType{"text/csv": {Schema: &huma.Schema{Type: huma.TypeString}}}
-}
-
 // checkCSVType rejects only the types that indicate a mistake, because clients label CSV files inconsistently.
 func checkCSVType(r *http.Request) error {
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "multipart/form-data" || kind == "application/json" {
@@ -147,30 +125,23 @@ func checkCSVType(r *http.Request) error {
 	return nil
 }
 
-// parameter describes a query parameter.
-type parameter struct {
-	name   string
-	doc    string
-	schema *huma.Schema
-}
-
 // readQuery rejects unknown, repeated and empty parameters. An empty filter would match more than the caller intended.
-func readQuery(raw string, known []parameter) (url.Values, error) {
+func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 	query, err := url.ParseQuery(raw)
 	if err != nil {
 		return nil, invalidRequest("query", "must be a well-formed query")
 	}
 	var broken []httpserver.FieldError
 	for _, p := range known {
-		switch given := query[p.name]; {
+		switch given := query[p.Name]; {
 		case len(given) > 1:
-			broken = append(broken, httpserver.FieldError{Field: p.name, Rule: "must not be repeated"})
+			broken = append(broken, httpserver.FieldError{Field: p.Name, Rule: "must not be repeated"})
 		case len(given) == 1 && given[0] == "":
-			broken = append(broken, httpserver.FieldError{Field: p.name, Rule: "must not be empty"})
+			broken = append(broken, httpserver.FieldError{Field: p.Name, Rule: "must not be empty"})
 		}
 	}
 	for name := range query {
-		if !slices.ContainsFunc(known, func(p parameter) bool { return p.name == name }) {
+		if !slices.ContainsFunc(known, func(p route.Parameter) bool { return p.Name == name }) {
 			broken = append(broken, httpserver.FieldError{
 				Field: "query", Rule: unknownRule("parameter", name, names(known)),
 			})
@@ -183,10 +154,10 @@ func readQuery(raw string, known []parameter) (url.Values, error) {
 	return query, nil
 }
 
-func names(known []parameter) []string {
+func names(known []route.Parameter) []string {
 	names := make([]string, len(known))
 	for i, p := range known {
-		names[i] = p.name
+		names[i] = p.Name
 	}
 	return names
 }

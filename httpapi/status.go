@@ -10,34 +10,36 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
-func (a *apiHandler) statusEndpoint() endpoint {
-	return endpoint{
-		op: huma.Operation{
+func (a *apiHandler) statusEndpoint() route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "get-status", Method: http.MethodGet, Path: "/status", Summary: "Check the queue's health",
 			Description: "Returns the current problems of the queue, or of the key's tenant. The status code is 200 at every " +
 				"level. A check that does not complete is reported as unknown.",
 			Tags: []string{tagHealth},
 		},
-		scope: ScopeRead, healthCheck: true,
-		query: []parameter{
-			{"lagWarningSeconds", "How long a job can be due before it causes a warning. The default is 60", &huma.Schema{Type: huma.TypeNumber}},
-			{"lagCriticalSeconds", "How long a job can be due before it is critical. The default is 600", &huma.Schema{Type: huma.TypeNumber}},
+		Scope: auth.ScopeRead, HealthCheck: true,
+		Query: []route.Parameter{
+			{Name: "lagWarningSeconds", Doc: "How long a job can be due before it causes a warning. The default is 60", Schema: &huma.Schema{Type: huma.TypeNumber}},
+			{Name: "lagCriticalSeconds", Doc: "How long a job can be due before it is critical. The default is 600", Schema: &huma.Schema{Type: huma.TypeNumber}},
 		},
-		successes: []success{{status: http.StatusOK, doc: "The health report", body: api.QueueStatus{}}},
-		serve: func(ctx context.Context, c *call) (_ reply, err error) {
+		Successes: route.OK[api.QueueStatus]("The health report"),
+		Serve: func(ctx context.Context, c *route.Call) (_ route.Reply, err error) {
 			var p notifyq.HealthParams
-			if p.LagWarning, err = readLag(c.query, "lagWarningSeconds"); err != nil {
-				return reply{}, err
+			if p.LagWarning, err = readLag(c.Query, "lagWarningSeconds"); err != nil {
+				return route.Reply{}, err
 			}
-			if p.LagCritical, err = readLag(c.query, "lagCriticalSeconds"); err != nil {
-				return reply{}, err
+			if p.LagCritical, err = readLag(c.Query, "lagCriticalSeconds"); err != nil {
+				return route.Reply{}, err
 			}
 			p.Timeout = a.cfg.Timeout
-			h, err := c.client.Health(ctx, p)
-			return reply{body: newQueueStatusBody(&h)}, err
+			h, err := c.Client.Health(ctx, p)
+			return route.Reply{Body: newQueueStatusBody(&h)}, err
 		},
 	}
 }
@@ -72,23 +74,23 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 	return body
 }
 
-func (a *apiHandler) workersEndpoint() endpoint {
-	return endpoint{
-		op: huma.Operation{
+func (a *apiHandler) workersEndpoint() route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "list-workers", Method: http.MethodGet, Path: "/workers", Summary: "List workers",
 			Description: "Returns up to 1,000 workers, running workers first. Workers too old to register themselves are not listed.",
 			Tags:        []string{tagWorkers},
 		},
-		scope:      ScopeRead,
-		allTenants: true,
-		successes:  []success{{status: http.StatusOK, doc: "The workers", body: api.Workers{}}},
-		serve: func(ctx context.Context, c *call) (reply, error) {
-			known, err := c.client.Workers(ctx)
+		Scope:      auth.ScopeRead,
+		AllTenants: true,
+		Successes:  route.OK[api.Workers]("The workers"),
+		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
+			known, err := c.Client.Workers(ctx)
 			items := make([]api.Worker, len(known))
 			for i := range known {
 				items[i] = newWorkerBody(&known[i])
 			}
-			return reply{body: api.Workers{Items: items}}, err
+			return route.Reply{Body: api.Workers{Items: items}}, err
 		},
 	}
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/suppressioncsv"
@@ -21,80 +23,80 @@ import (
 
 const suppressionExample = `{"channel": "EMAIL", "address": "ann@example.com", "type": "unsubscribe", "category": "marketing"}`
 
-func (a *apiHandler) suppressionEndpoints() []endpoint {
-	text, tags := &huma.Schema{Type: huma.TypeString}, []string{tagSuppressions}
-	page := []success{{status: http.StatusOK, doc: "A page of suppressions", body: api.Suppressions{}}}
-	removed := []success{{status: http.StatusOK, doc: "The number of removed entries", body: api.RemovedSuppressions{}}}
-	return []endpoint{{
-		op: huma.Operation{
+func (a *apiHandler) suppressionEndpoints() []route.Route {
+	tags := []string{tagSuppressions}
+	page := route.OK[api.Suppressions]("A page of suppressions")
+	removed := route.OK[api.RemovedSuppressions]("The number of removed entries")
+	return []route.Route{{
+		Op: huma.Operation{
 			OperationID: "list-suppressions", Method: http.MethodGet, Path: "/suppressions", Summary: "List suppressions", Tags: tags,
 			Description: "Returns the unexpired entries, newest first. For more filters, use POST /suppressions/search.",
 		},
-		scope: ScopeRead,
-		query: []parameter{
-			{"tenant", "Filter by tenant", text},
-			{"channel", "Filter by channel", text},
-			{"limit", "The page size, up to 1,000. Defaults to 50", &huma.Schema{Type: huma.TypeInteger}},
-			{"cursor", "The nextCursor of the previous page", text},
+		Scope: auth.ScopeRead,
+		Query: []route.Parameter{
+			route.Text("tenant", "Filter by tenant"),
+			route.Text("channel", "Filter by channel"),
+			route.Integer("limit", "The page size, up to 1,000. Defaults to 50"),
+			route.Text("cursor", "The nextCursor of the previous page"),
 		},
-		successes: page,
-		serve:     a.listSuppressions,
+		Successes: page,
+		Serve:     a.listSuppressions,
 	}, {
-		op: huma.Operation{
+		Op: huma.Operation{
 			OperationID: "search-suppressions", Method: http.MethodPost, Path: "/suppressions/search", Summary: "Search suppressions", Tags: tags,
 			Description: "Works like GET /suppressions, but takes the filters in the body, which keeps addresses out of proxy logs.",
 		},
-		scope:     ScopeRead,
-		body:      &bodyType{model: searchSuppressionsBody{}, example: `{"address": "ann@example.com"}`, maxBytes: maxBodyBytes},
-		successes: page,
-		serve:     a.searchSuppressions,
+		Scope:     auth.ScopeRead,
+		Body:      route.JSON[searchSuppressionsBody](`{"address": "ann@example.com"}`),
+		Successes: page,
+		Serve:     a.searchSuppressions,
 	}, {
-		op: huma.Operation{
+		Op: huma.Operation{
 			OperationID: "add-suppression", Method: http.MethodPost, Path: "/suppressions", Summary: "Suppress an address", Tags: tags,
 			Description: "Workers cancel matching jobs before their next attempt. The request is safe to repeat. If the entry exists, " +
 				"the one that expires later is kept.",
 		},
-		scope:     ScopeOperate,
-		body:      &bodyType{model: addSuppressionBody{}, example: suppressionExample, maxBytes: maxBodyBytes},
-		successes: []success{{status: http.StatusOK, doc: "The stored entry", body: api.Suppression{}}},
-		serve:     a.addSuppression,
+		Scope:     auth.ScopeOperate,
+		Body:      route.JSON[addSuppressionBody](suppressionExample),
+		Successes: route.OK[api.Suppression]("The stored entry"),
+		Serve:     a.addSuppression,
 	}, {
-		op: huma.Operation{
+		Op: huma.Operation{
 			OperationID: "remove-suppressions", Method: http.MethodPost, Path: "/suppressions/remove", Summary: "Remove suppressions by filter", Tags: tags,
 			Description: "Removes the entries that match all filters. It requires address, or both since and type.",
 		},
-		scope:     ScopeOperate,
-		body:      &bodyType{model: removeSuppressionsBody{}, example: suppressionExample, maxBytes: maxBodyBytes},
-		successes: removed,
-		serve:     a.removeSuppressions,
+		Scope:     auth.ScopeOperate,
+		Body:      route.JSON[removeSuppressionsBody](suppressionExample),
+		Successes: removed,
+		Serve:     a.removeSuppressions,
 	}, {
-		op: huma.Operation{
+		Op: huma.Operation{
 			OperationID: "delete-suppression", Method: http.MethodDelete, Path: "/suppressions/{id}", Summary: "Remove a suppression", Tags: tags,
 			Description: "Removes one entry. Jobs that it has cancelled stay cancelled.",
 		},
-		scope:     ScopeOperate,
-		query:     []parameter{{"reason", "The reason, recorded in the audit log with the caller's name. At most 255 bytes", text}},
-		successes: removed,
-		problems:  []int{http.StatusNotFound},
-		serve:     deleteSuppression,
+		Scope:     auth.ScopeOperate,
+		Query:     []route.Parameter{reasonParameter()},
+		Successes: removed,
+		Problems:  []int{http.StatusNotFound},
+		Serve:     deleteSuppression,
 	}, a.importSuppressionsEndpoint(), a.exportSuppressionsEndpoint()}
 }
 
-func (a *apiHandler) listSuppressions(ctx context.Context, c *call) (reply, error) {
-	limit, err := readLimit(c.query)
+func (a *apiHandler) listSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
+	limit, err := c.Limit()
 	if err != nil {
-		return reply{}, err
+		return route.Reply{}, err
 	}
-	filter := notifyq.SuppressionFilter{Tenant: c.query.Get("tenant"), Channel: a.channel(c.query.Get("channel"))}
-	return suppressionPage(c.client.Suppressions().List(ctx, filter, limit, c.query.Get("cursor")))
+	filter := notifyq.SuppressionFilter{Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel"))}
+	return suppressionPage(c.Client.Suppressions().List(ctx, filter, limit, c.Query.Get("cursor")))
 }
 
-func (a *apiHandler) searchSuppressions(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) searchSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var b searchSuppressionsBody
-	if err := c.decode(&b); err != nil {
-		return reply{}, err
+	if err := c.Decode(&b); err != nil {
+		return route.Reply{}, err
 	}
-	return suppressionPage(c.client.Suppressions().List(ctx, a.suppressionFilter(&b.SuppressionFilter), b.Limit, b.Cursor))
+	return suppressionPage(c.Client.Suppressions().List(ctx, a.suppressionFilter(&b.SuppressionFilter), b.Limit, b.Cursor))
 }
 
 func (a *apiHandler) suppressionFilter(f *api.SuppressionFilter) notifyq.SuppressionFilter {
@@ -112,51 +114,51 @@ func suppressionType(given, reason string) notifyq.SuppressionReason {
 	return notifyq.SuppressionReason(given)
 }
 
-func suppressionPage(page []notifyq.Suppression, next string, err error) (reply, error) {
+func suppressionPage(page []notifyq.Suppression, next string, err error) (route.Reply, error) {
 	body := api.Suppressions{Items: make([]api.Suppression, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		body.Items[i] = encodeSuppression(&page[i])
 	}
-	return reply{body: body}, err
+	return route.Reply{Body: body}, err
 }
 
-func (a *apiHandler) addSuppression(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) addSuppression(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var b addSuppressionBody
-	if err := c.decode(&b); err != nil {
-		return reply{}, err
+	if err := c.Decode(&b); err != nil {
+		return route.Reply{}, err
 	}
 	channel := a.channel(b.Channel)
 	if !a.serves(channel) { // a misspelled name would silently suppress nothing
-		return reply{}, invalidRequest("channel", "must be one of this server's channels")
+		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
-	stored, err := c.client.Suppressions().Add(ctx, notifyq.Suppression{
+	stored, err := c.Client.Suppressions().Add(ctx, notifyq.Suppression{
 		Tenant: b.Tenant, AllTenants: b.AllTenants, Channel: channel, Address: b.Address, Category: b.Category,
 		Reason: suppressionType(b.Type, b.Reason), ExpiresAt: b.ExpiresAt,
-	}, c.operation(b.Reason))
-	return reply{body: encodeSuppression(&stored)}, err
+	}, c.Operation(b.Reason))
+	return route.Reply{Body: encodeSuppression(&stored)}, err
 }
 
-func (a *apiHandler) removeSuppressions(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) removeSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var b removeSuppressionsBody
-	if err := c.decode(&b); err != nil {
-		return reply{}, err
+	if err := c.Decode(&b); err != nil {
+		return route.Reply{}, err
 	}
 	filter := a.suppressionFilter(&b.SuppressionFilter)
 	filter.Reason = suppressionType(b.Type, b.Reason)
-	removed, err := c.client.Suppressions().Remove(ctx, filter, c.operation(b.Reason))
-	return reply{body: api.RemovedSuppressions{Removed: removed}}, err
+	removed, err := c.Client.Suppressions().Remove(ctx, filter, c.Operation(b.Reason))
+	return route.Reply{Body: api.RemovedSuppressions{Removed: removed}}, err
 }
 
-func deleteSuppression(ctx context.Context, c *call) (reply, error) {
-	id, err := c.pathID()
+func deleteSuppression(ctx context.Context, c *route.Call) (route.Reply, error) {
+	id, err := pathID(c)
 	if id == uuid.Nil {
-		return reply{}, cmp.Or(err, notifyq.ErrNotFound)
+		return route.Reply{}, cmp.Or(err, notifyq.ErrNotFound)
 	}
-	removed, err := c.client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{ID: id}, c.operation(c.query.Get("reason")))
+	removed, err := c.Client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{ID: id}, c.Operation(c.Query.Get("reason")))
 	if removed == 0 {
-		return reply{}, cmp.Or(err, notifyq.ErrNotFound)
+		return route.Reply{}, cmp.Or(err, notifyq.ErrNotFound)
 	}
-	return reply{body: api.RemovedSuppressions{Removed: removed}}, err
+	return route.Reply{Body: api.RemovedSuppressions{Removed: removed}}, err
 }
 
 // A notifyq.SuppressionReason is named type here, because reason is the audit log's text in every request.
@@ -195,87 +197,86 @@ func encodeSuppression(s *notifyq.Suppression) api.Suppression {
 	}
 }
 
-func (a *apiHandler) importSuppressionsEndpoint() endpoint {
-	text, boolean := &huma.Schema{Type: huma.TypeString}, &huma.Schema{Type: huma.TypeBoolean}
-	return endpoint{
-		op: huma.Operation{
+func (a *apiHandler) importSuppressionsEndpoint() route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "import-suppressions", Method: http.MethodPost, Path: "/suppressions/import", Summary: "Import suppressions from CSV",
 			Description: "Adds the rows of a CSV file of up to 32 MiB. If any row is invalid, nothing is stored. The request is safe to repeat. " +
 				"If some manual entries do not fit into the tenant's cap, all other entries are stored, and the response is cap_reached.",
 			Tags: []string{tagSuppressions},
 		},
-		scope: ScopeOperate, transfer: true,
-		query: []parameter{
-			{"tenant", "Import for this tenant. Defaults to the key's tenant, if it has one", text},
-			{"allTenants", "Apply rows without a tenant to every tenant", boolean},
-			{"channel", "The channel of rows without one. Defaults to EMAIL for email addresses and SMS for phone numbers", text},
-			{"category", "The category of rows without one", text},
-			{"type", "The type of rows without a known one: bounce, invalid, complaint, unsubscribe, stop or manual", text},
-			{"country", "The ISO 3166 code, such as GB, of phone numbers without a country code", text},
-			{"dryRun", "Validate the file without storing it", boolean},
-			{"reason", "The reason, recorded in the audit log with the caller's name. At most 255 bytes", text},
+		Scope: auth.ScopeOperate, Transfer: true,
+		Query: []route.Parameter{
+			route.Text("tenant", "Import for this tenant. Defaults to the key's tenant, if it has one"),
+			route.Boolean("allTenants", "Apply rows without a tenant to every tenant"),
+			route.Text("channel", "The channel of rows without one. Defaults to EMAIL for email addresses and SMS for phone numbers"),
+			route.Text("category", "The category of rows without one"),
+			route.Text("type", "The type of rows without a known one: bounce, invalid, complaint, unsubscribe, stop or manual"),
+			route.Text("country", "The ISO 3166 code, such as GB, of phone numbers without a country code"),
+			route.Boolean("dryRun", "Validate the file without storing it"),
+			reasonParameter(),
 		},
-		body:      &bodyType{model: csvFile{}, maxBytes: min(maxCSVBytes, a.cfg.MaxMemoryBytes/2-1)},
-		successes: []success{{status: http.StatusOK, doc: "The row counts", body: api.ImportedSuppressions{}}},
-		serve:     a.importSuppressions,
+		Body:         &route.Body{File: route.CSV},
+		MaxBodyBytes: min(maxCSVBytes, a.cfg.MaxMemoryBytes/2-1),
+		Successes:    route.OK[api.ImportedSuppressions]("The row counts"),
+		Serve:        a.importSuppressions,
 	}
 }
 
-func (a *apiHandler) exportSuppressionsEndpoint() endpoint {
-	text, moment := &huma.Schema{Type: huma.TypeString}, &huma.Schema{Type: huma.TypeString, Format: "date-time"}
-	return endpoint{
-		op: huma.Operation{
+func (a *apiHandler) exportSuppressionsEndpoint() route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "export-suppressions", Method: http.MethodGet, Path: "/suppressions/export", Summary: "Export suppressions as CSV",
 			Description: "Streams the matching entries, newest first. If the export fails midway, the response is aborted.",
 			Tags:        []string{tagSuppressions},
 		},
-		scope: ScopeRead, transfer: true,
-		query: []parameter{
-			{"tenant", "Filter by tenant", text},
-			{"channel", "Filter by channel", text},
-			{"category", "Filter by category", text},
-			{"type", "Filter by type", text},
-			{"since", "Only entries created at or after this time", moment},
-			{"until", "Only entries created before this time", moment},
+		Scope: auth.ScopeRead, Transfer: true,
+		Query: []route.Parameter{
+			route.Text("tenant", "Filter by tenant"),
+			route.Text("channel", "Filter by channel"),
+			route.Text("category", "Filter by category"),
+			route.Text("type", "Filter by type"),
+			route.Time("since", "Only entries created at or after this time"),
+			route.Time("until", "Only entries created before this time"),
 		},
-		successes: []success{{status: http.StatusOK, doc: "The CSV file", body: csvFile{}}},
-		serve:     a.exportSuppressions,
+		Successes: []route.Success{{Status: http.StatusOK, Doc: "The CSV file", File: route.CSV}},
+		Serve:     a.exportSuppressions,
 	}
 }
 
-func (a *apiHandler) importSuppressions(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
 	o := suppressioncsv.Options{
-		Channel: a.channel(c.query.Get("channel")), Channels: a.cfg.Channels, Category: c.query.Get("category"),
-		Country: c.query.Get("country"), Operation: c.operation(c.query.Get("reason")),
+		Channel: a.channel(c.Query.Get("channel")), Channels: a.cfg.Channels, Category: c.Query.Get("category"),
+		Country: c.Query.Get("country"), Operation: c.Operation(c.Query.Get("reason")),
 	}
-	err := readSuppressionType(c.query, &o.Reason)
-	if err := cmp.Or(err, readBoolParameter(c.query, "allTenants", &o.AllTenants), readBoolParameter(c.query, "dryRun", &o.DryRun)); err != nil {
-		return reply{}, err
+	err := readSuppressionType(c.Query, &o.Reason)
+	if err := cmp.Or(err, readBoolParameter(c.Query, "allTenants", &o.AllTenants), readBoolParameter(c.Query, "dryRun", &o.DryRun)); err != nil {
+		return route.Reply{}, err
 	}
 	if o.Channel != "" && !a.serves(o.Channel) {
-		return reply{}, invalidRequest("channel", "must be one of this server's channels")
+		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
-	client := c.client
-	if c.query.Has("tenant") {
-		client = client.ForTenant(c.query.Get("tenant"))
+	client := c.Client
+	if c.Query.Has("tenant") {
+		client = client.ForTenant(c.Query.Get("tenant"))
 	}
-	if c.allTenants {
+	if c.AllTenants {
 		ctx = store.WithoutCaps(ctx)
 	}
-	r, err := suppressioncsv.Import(ctx, client, bytes.NewReader(c.body), o)
-	return reply{body: api.ImportedSuppressions{Rows: r.Rows, Added: r.Added, Skipped: r.Skipped, Undated: r.Undated}}, err
+	r, err := suppressioncsv.Import(ctx, client, bytes.NewReader(c.Body), o)
+	return route.Reply{Body: api.ImportedSuppressions{Rows: r.Rows, Added: r.Added, Skipped: r.Skipped, Undated: r.Undated}}, err
 }
 
-func (a *apiHandler) exportSuppressions(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) exportSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
 	f := notifyq.SuppressionFilter{
-		Tenant: c.query.Get("tenant"), Channel: a.channel(c.query.Get("channel")), Category: c.query.Get("category"),
+		Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel")), Category: c.Query.Get("category"),
 	}
-	err := readSuppressionType(c.query, &f.Reason)
-	if err := cmp.Or(err, readTimeParameter(c.query, "since", &f.Since), readTimeParameter(c.query, "until", &f.Until)); err != nil {
-		return reply{}, err
+	err := readSuppressionType(c.Query, &f.Reason)
+	if err := cmp.Or(err, readTimeParameter(c.Query, "since", &f.Since), readTimeParameter(c.Query, "until", &f.Until)); err != nil {
+		return route.Reply{}, err
 	}
-	file := &httpserver.Download{To: c.response, Name: "suppressions.csv", MediaType: "text/csv; charset=utf-8"}
-	return reply{sent: true}, file.End(ctx, suppressioncsv.Export(ctx, c.client, file, f))
+	file := &httpserver.Download{To: c.Response, Name: "suppressions.csv", MediaType: "text/csv; charset=utf-8"}
+	return route.Reply{Sent: true}, file.End(ctx, suppressioncsv.Export(ctx, c.Client, file, f))
 }
 
 func readSuppressionType(query url.Values, into *notifyq.SuppressionReason) error {

@@ -15,6 +15,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -24,124 +26,119 @@ const limitsExample = `{"ratePerSecond": 50, "quotas": {"EMAIL": {"daily": 10000
 // cappedOperations can return cap_reached.
 var cappedOperations = []string{"store-content", "set-policy", "update-policy", "pause-group", "start-redrive", "add-suppression", "import-suppressions"}
 
-func (a *apiHandler) limitEndpoints() []endpoint {
-	text := &huma.Schema{Type: huma.TypeString}
+func (a *apiHandler) limitEndpoints() []route.Route {
 	op := func(id, method, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id, Method: method, Path: "/tenants/{tenant}/limits", Summary: summary, Description: description, Tags: []string{tagPolicies},
 		}
 	}
-	current := []success{{status: http.StatusOK, doc: "The tenant's current limits", body: api.StoredLimits{}}}
-	body := &bodyType{model: tenantLimitsBody{}, response: api.StoredLimits{}, example: limitsExample, maxBytes: maxBodyBytes}
-	return append(a.defaultLimitEndpoints(body), []endpoint{{
-		op: huma.Operation{
+	current := route.OK[api.StoredLimits]("The tenant's current limits")
+	body := route.Resource[tenantLimitsBody, api.StoredLimits](limitsExample)
+	return append(a.defaultLimitEndpoints(body), []route.Route{{
+		Op: huma.Operation{
 			OperationID: "list-limits", Method: http.MethodGet, Path: "/limits", Summary: "List tenant limits", Tags: []string{tagPolicies},
 			Description: "Returns up to 100 tenants that have limits of their own, in name order. A tenant's key sees only its own limits.",
 		},
-		scope:     ScopeRead,
-		query:     []parameter{{"cursor", "The nextCursor of the previous page", text}},
-		successes: []success{{status: http.StatusOK, doc: "A page of limits", body: api.LimitsPage{}}},
-		serve:     listLimits,
+		Scope:     auth.ScopeRead,
+		Query:     []route.Parameter{route.Text("cursor", "The nextCursor of the previous page")},
+		Successes: route.OK[api.LimitsPage]("A page of limits"),
+		Serve:     listLimits,
 	}, {
-		op:    op("get-limits", http.MethodGet, "Get a tenant's limits", "Returns the tenant's own limits, where 0 means that the default applies, and its effective limits."),
-		scope: ScopeRead, successes: current, problems: []int{http.StatusNotFound}, serve: getLimits,
+		Op:    op("get-limits", http.MethodGet, "Get a tenant's limits", "Returns the tenant's own limits, where 0 means that the default applies, and its effective limits."),
+		Scope: auth.ScopeRead, Successes: current, Problems: []int{http.StatusNotFound}, Serve: getLimits,
 	}, {
-		op:    op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
-		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: changeLimits,
+		Op:    op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
+		Scope: auth.ScopeOperate, AllTenants: true, Body: body, Successes: current, Problems: []int{http.StatusConflict}, Serve: changeLimits,
 	}, {
-		op:    op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve, so that the default applies."),
-		scope: ScopeOperate, allTenants: true, body: body, successes: current, problems: []int{http.StatusConflict}, serve: changeLimits,
+		Op:    op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve, so that the default applies."),
+		Scope: auth.ScopeOperate, AllTenants: true, Body: body, Successes: current, Problems: []int{http.StatusConflict}, Serve: changeLimits,
 	}, {
-		op:    op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),
-		query: limitsReason(),
-		scope: ScopeOperate, allTenants: true, successes: current, problems: []int{http.StatusConflict}, serve: deleteLimits,
+		Op:    op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),
+		Query: []route.Parameter{reasonParameter()},
+		Scope: auth.ScopeOperate, AllTenants: true, Successes: current, Problems: []int{http.StatusConflict}, Serve: deleteLimits,
 	}}...)
 }
 
 // defaultLimitEndpoints share their handlers with the limits of a tenant. Their path has no tenant.
-func (a *apiHandler) defaultLimitEndpoints(body *bodyType) []endpoint {
-	route := func(verb, method, summary, description string, serve func(context.Context, *call) (reply, error)) endpoint {
-		return endpoint{
-			op: huma.Operation{
+func (a *apiHandler) defaultLimitEndpoints(body *route.Body) []route.Route {
+	one := func(verb, method, summary, description string, serve route.Serve) route.Route {
+		return route.Route{
+			Op: huma.Operation{
 				OperationID: verb + "-default-limits", Method: method, Path: "/limits/defaults", Summary: summary, Description: description,
 				Tags: []string{tagPolicies},
 			},
-			scope: ScopeOperate, allTenants: true, serve: serve,
-			successes: []success{{status: http.StatusOK, doc: "The current default limits", body: api.StoredLimits{}}},
+			Scope: auth.ScopeOperate, AllTenants: true, Serve: serve,
+			Successes: route.OK[api.StoredLimits]("The current default limits"),
 		}
 	}
-	get := route("get", http.MethodGet, "Get the default limits", "Each applies to every tenant that has no value of its own and is not exempt.", getLimits)
-	set := route("set", http.MethodPut, "Replace the default limits", "Omitted limits are removed. paused and exempt must not be set.", changeLimits)
-	update := route("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", changeLimits)
-	remove := route("delete", http.MethodDelete, "Remove the default limits", "Tenants keep their own limits.", deleteLimits)
-	get.scope = ScopeRead
-	set.body = body
-	update.body = body
-	remove.query = limitsReason()
-	return []endpoint{get, set, update, remove}
+	get := one("get", http.MethodGet, "Get the default limits", "Each applies to every tenant that has no value of its own and is not exempt.", getLimits)
+	set := one("set", http.MethodPut, "Replace the default limits", "Omitted limits are removed. paused and exempt must not be set.", changeLimits)
+	update := one("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", changeLimits)
+	remove := one("delete", http.MethodDelete, "Remove the default limits", "Tenants keep their own limits.", deleteLimits)
+	get.Scope = auth.ScopeRead
+	set.Body = body
+	update.Body = body
+	remove.Query = []route.Parameter{reasonParameter()}
+	return []route.Route{get, set, update, remove}
 }
 
-func limitsReason() []parameter {
-	return []parameter{{"reason", "The reason, recorded in the audit log with the caller's name. At most 255 bytes", &huma.Schema{Type: huma.TypeString}}}
-}
-
-func listLimits(ctx context.Context, c *call) (reply, error) {
-	page, next, err := c.client.Limits().List(ctx, c.query.Get("cursor"))
+func listLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
+	page, next, err := c.Client.Limits().List(ctx, c.Query.Get("cursor"))
 	body := api.LimitsPage{Items: make([]api.StoredLimits, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		body.Items[i] = encodeLimits(&page[i])
 	}
-	return reply{body: body}, err
+	return route.Reply{Body: body}, err
 }
 
-func getLimits(ctx context.Context, c *call) (reply, error) {
-	l, err := c.limits(ctx)
-	return reply{body: encodeLimits(&l)}, err
+func getLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
+	l, err := storedLimits(ctx, c)
+	return route.Reply{Body: encodeLimits(&l)}, err
 }
 
-func (c *call) limits(ctx context.Context) (notifyq.StoredLimits, error) {
-	if tenant := c.request.PathValue("tenant"); tenant != "" {
-		return c.client.Limits().Get(ctx, tenant)
+func storedLimits(ctx context.Context, c *route.Call) (notifyq.StoredLimits, error) {
+	if tenant := c.Request.PathValue("tenant"); tenant != "" {
+		return c.Client.Limits().Get(ctx, tenant)
 	}
-	return c.client.Limits().Defaults(ctx)
+	return c.Client.Limits().Defaults(ctx)
 }
 
-func changeLimits(ctx context.Context, c *call) (reply, error) {
+func changeLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	given := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{}}
 	var channels []notifyq.Channel
 	reason, err := decodeLimits(c, &given)
 	if err != nil { // the stored quotas may name channels that only other servers have
-		if stored, readErr := c.limits(ctx); readErr == nil {
+		if stored, readErr := storedLimits(ctx, c); readErr == nil {
 			channels = slices.Collect(maps.Keys(stored.Effective.Quotas))
 			reason, err = decodeLimits(c, &given, channels...)
 		}
 	}
-	if err := cmp.Or(err, checkIdentity(c.body, "tenant", c.request.PathValue("tenant"), "")); err != nil {
-		return reply{}, err
+	if err := cmp.Or(err, checkIdentity(c.Body, "tenant", c.Request.PathValue("tenant"), "")); err != nil {
+		return route.Reply{}, err
 	}
 	var warning string
-	done, err := c.updateLimits(ctx, reason, func(l *notifyq.TenantLimits) {
-		if c.request.Method == http.MethodPut {
+	done, err := updateLimits(ctx, c, reason, func(l *notifyq.TenantLimits) {
+		if c.Request.Method == http.MethodPut {
 			warning = loss.Replace("all limits", l, given)
 		} else {
 			_, _ = decodeLimits(c, l, channels...) // validated above
 		}
 	})
-	done.warning = warning
+	done.Warning = warning
 	return done, err
 }
 
-func deleteLimits(ctx context.Context, c *call) (reply, error) {
-	return c.updateLimits(ctx, c.query.Get("reason"), func(l *notifyq.TenantLimits) { *l = notifyq.TenantLimits{} })
+func deleteLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
+	return updateLimits(ctx, c, c.Query.Get("reason"), func(l *notifyq.TenantLimits) { *l = notifyq.TenantLimits{} })
 }
 
-func (c *call) updateLimits(ctx context.Context, reason string, change func(*notifyq.TenantLimits)) (reply, error) {
-	if tenant := c.request.PathValue("tenant"); tenant != "" {
-		l, err := c.client.Limits().Update(ctx, tenant, change, c.operation(reason))
-		return reply{body: encodeLimits(&l)}, err
+func updateLimits(ctx context.Context, c *route.Call, reason string, change func(*notifyq.TenantLimits)) (route.Reply, error) {
+	if tenant := c.Request.PathValue("tenant"); tenant != "" {
+		l, err := c.Client.Limits().Update(ctx, tenant, change, c.Operation(reason))
+		return route.Reply{Body: encodeLimits(&l)}, err
 	}
-	l, err := c.client.Limits().UpdateDefaults(ctx, change, c.operation(reason))
-	return reply{body: encodeLimits(&l)}, err
+	l, err := c.Client.Limits().UpdateDefaults(ctx, change, c.Operation(reason))
+	return route.Reply{Body: encodeLimits(&l)}, err
 }
 
 type tenantLimitsBody struct {
@@ -185,7 +182,7 @@ func limitValues(l *notifyq.TenantLimits) api.LimitValues {
 }
 
 // decodeLimits overwrites the fields of l that the body contains. The body may name the stored channels.
-func decodeLimits(c *call, l *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
+func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
 	v := limitValues(l)
 	b := tenantLimitsBody{
 		RatePerSecond: v.RatePerSecond, Quotas: v.Quotas, Backlog: v.Backlog, BacklogReserve: v.BacklogReserve,
@@ -193,7 +190,7 @@ func decodeLimits(c *call, l *notifyq.TenantLimits, stored ...notifyq.Channel) (
 		ContentBytes: v.ContentBytes, Policies: v.Policies, PausedGroups: v.PausedGroups, Redrives: v.Redrives,
 		Suppressions: v.Suppressions, WebhookEndpoints: v.WebhookEndpoints, Users: v.Users, InboxItems: v.InboxItems,
 	}
-	if err := c.decode(&b, stored...); err != nil {
+	if err := c.Decode(&b, stored...); err != nil {
 		return "", err
 	}
 	l.RatePerSecond = b.RatePerSecond
@@ -264,44 +261,44 @@ func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
 	}
 }
 
-func (a *apiHandler) usageEndpoint() endpoint {
-	text, date := &huma.Schema{Type: huma.TypeString}, &huma.Schema{Type: huma.TypeString, Format: "date"}
-	return endpoint{
-		op: huma.Operation{
+func (a *apiHandler) usageEndpoint() route.Route {
+	date := &huma.Schema{Type: huma.TypeString, Format: "date"}
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "list-usage", Method: http.MethodGet, Path: "/usage", Summary: "List usage",
 			Description: "Returns the number of sent jobs, ordered by day, tenant and channel. Jobs without a tenant are not counted.",
 			Tags:        []string{tagNotifications},
 		},
-		scope: ScopeRead,
-		query: []parameter{
-			{"tenant", "Filter by tenant", text},
-			{"channel", "Filter by channel", text},
-			{"from", "The first day to include, in UTC", date},
-			{"to", "The last day to include, in UTC", date},
-			{"limit", "The page size, from 1 to 1,000. The default is 1,000", &huma.Schema{Type: huma.TypeInteger}},
-			{"cursor", "The nextCursor of the previous page", text},
+		Scope: auth.ScopeRead,
+		Query: []route.Parameter{
+			route.Text("tenant", "Filter by tenant"),
+			route.Text("channel", "Filter by channel"),
+			{Name: "from", Doc: "The first day to include, in UTC", Schema: date},
+			{Name: "to", Doc: "The last day to include, in UTC", Schema: date},
+			route.Integer("limit", "The page size, from 1 to 1,000. The default is 1,000"),
+			route.Text("cursor", "The nextCursor of the previous page"),
 		},
-		successes: []success{{status: http.StatusOK, doc: "A page of usage", body: api.Usage{}}},
-		serve:     a.usage,
+		Successes: route.OK[api.Usage]("A page of usage"),
+		Serve:     a.usage,
 	}
 }
 
-func (a *apiHandler) usage(ctx context.Context, c *call) (reply, error) {
-	from, fromErr := readDate(c.query, "from")
-	to, toErr := readDate(c.query, "to")
-	limit, limitErr := readLimit(c.query)
+func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, error) {
+	from, fromErr := readDate(c.Query, "from")
+	to, toErr := readDate(c.Query, "to")
+	limit, limitErr := c.Limit()
 	if err := cmp.Or(fromErr, toErr, limitErr); err != nil {
-		return reply{}, err
+		return route.Reply{}, err
 	}
-	page, err := c.client.Usage(ctx, notifyq.UsageParams{
-		Tenant: c.query.Get("tenant"), Channel: a.channel(c.query.Get("channel")), From: from, To: to, Limit: limit,
-		Cursor: c.query.Get("cursor"),
+	page, err := c.Client.Usage(ctx, notifyq.UsageParams{
+		Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel")), From: from, To: to, Limit: limit,
+		Cursor: c.Query.Get("cursor"),
 	})
 	items := make([]api.DailyUsage, len(page.Items))
 	for i, u := range page.Items {
 		items[i] = api.DailyUsage{Day: u.Day.Format(time.DateOnly), Tenant: u.Tenant, Channel: string(u.Channel), Sent: u.Sent}
 	}
-	return reply{body: api.Usage{Items: items, NextCursor: api.Text(page.Next)}}, err
+	return route.Reply{Body: api.Usage{Items: items, NextCursor: api.Text(page.Next)}}, err
 }
 
 // readDate returns a date parameter, or the zero time if it is absent.
@@ -313,31 +310,30 @@ func readDate(query url.Values, name string) (time.Time, error) {
 	return date, nil
 }
 
-func tenantsEndpoint() endpoint {
-	text := &huma.Schema{Type: huma.TypeString}
-	return endpoint{
-		op: huma.Operation{
+func tenantsEndpoint() route.Route {
+	return route.Route{
+		Op: huma.Operation{
 			OperationID: "list-tenants", Method: http.MethodGet, Path: "/tenants", Summary: "List active tenants", Tags: []string{tagPolicies},
 			Description: "Returns the tenants that have a stored job, their own limits or usage this month, in name order. " +
 				"Each has its backlog, its usage and the limits in effect. A tenant's key sees only its own tenant.",
 		},
-		scope: ScopeRead,
-		query: []parameter{
-			{"tenant", "Return only this tenant", text},
-			{"limit", "The page size, from 1 to 100. The default is 100", &huma.Schema{Type: huma.TypeInteger}},
-			{"cursor", "The nextCursor of the previous page", text},
+		Scope: auth.ScopeRead,
+		Query: []route.Parameter{
+			route.Text("tenant", "Return only this tenant"),
+			route.Integer("limit", "The page size, from 1 to 100. The default is 100"),
+			route.Text("cursor", "The nextCursor of the previous page"),
 		},
-		successes: []success{{status: http.StatusOK, doc: "A page of tenants", body: api.Tenants{}}},
-		serve:     listTenants,
+		Successes: route.OK[api.Tenants]("A page of tenants"),
+		Serve:     listTenants,
 	}
 }
 
-func listTenants(ctx context.Context, c *call) (reply, error) {
-	limit, err := readLimit(c.query)
+func listTenants(ctx context.Context, c *route.Call) (route.Reply, error) {
+	limit, err := c.Limit()
 	if err != nil {
-		return reply{}, invalidRequest("limit", "must be between 1 and 100")
+		return route.Reply{}, invalidRequest("limit", "must be between 1 and 100")
 	}
-	page, next, err := c.client.Tenants(ctx, notifyq.TenantParams{Tenant: c.query.Get("tenant"), Limit: limit, Cursor: c.query.Get("cursor")})
+	page, next, err := c.Client.Tenants(ctx, notifyq.TenantParams{Tenant: c.Query.Get("tenant"), Limit: limit, Cursor: c.Query.Get("cursor")})
 	body := api.Tenants{Items: make([]api.TenantSummary, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		t := &page[i]
@@ -347,7 +343,7 @@ func listTenants(ctx context.Context, c *call) (reply, error) {
 			QuotaUsedToday: encodeSent(t.QuotaUsedToday), QuotaUsedThisMonth: encodeSent(t.QuotaUsedThisMonth),
 		}
 	}
-	return reply{body: body}, err
+	return route.Reply{Body: body}, err
 }
 
 func encodeSent(sent map[notifyq.Channel]int64) map[string]int64 {
@@ -358,39 +354,39 @@ func encodeSent(sent map[notifyq.Channel]int64) map[string]int64 {
 	return encoded
 }
 
-func (a *apiHandler) purgeEndpoints() []endpoint {
+func (a *apiHandler) purgeEndpoints() []route.Route {
 	op := func(id, method, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id, Method: method, Path: "/tenants/{tenant}/purge", Summary: summary, Description: description, Tags: []string{tagPolicies},
 		}
 	}
-	return []endpoint{{
-		op: op("purge-tenant", http.MethodPost, "Purge a tenant",
+	return []route.Route{{
+		Op: op("purge-tenant", http.MethodPost, "Purge a tenant",
 			"Revokes the tenant's keys and stops its jobs. Workers then permanently delete its data, except usage, the audit log and hashes "+
 				"of opt-outs. Repeating the request returns the running purge."),
-		scope: ScopeTenants, allTenants: true, body: reasonOnly(), problems: []int{http.StatusNotFound, http.StatusConflict},
-		successes: []success{{status: http.StatusAccepted, doc: "The running purge", body: api.Purge{}}},
-		serve:     a.purgeTenant,
+		Scope: auth.ScopeTenants, AllTenants: true, Body: reasonOnly(), Problems: []int{http.StatusNotFound, http.StatusConflict},
+		Successes: route.Status[api.Purge](http.StatusAccepted, "The running purge"),
+		Serve:     a.purgeTenant,
 	}, {
-		op:    op("get-purge", http.MethodGet, "Get a tenant's purge", "Returns the progress of the tenant's latest purge."),
-		scope: ScopeTenants, allTenants: true, problems: []int{http.StatusNotFound},
-		successes: []success{{status: http.StatusOK, doc: "The purge", body: api.Purge{}}},
-		serve:     getPurge,
+		Op:    op("get-purge", http.MethodGet, "Get a tenant's purge", "Returns the progress of the tenant's latest purge."),
+		Scope: auth.ScopeTenants, AllTenants: true, Problems: []int{http.StatusNotFound},
+		Successes: route.OK[api.Purge]("The purge"),
+		Serve:     getPurge,
 	}}
 }
 
-func (a *apiHandler) purgeTenant(ctx context.Context, c *call) (reply, error) {
+func (a *apiHandler) purgeTenant(ctx context.Context, c *route.Call) (route.Reply, error) {
 	reason, err := decodeReason(c)
 	if err != nil {
-		return reply{}, err
+		return route.Reply{}, err
 	}
-	p, err := c.client.PurgeTenant(ctx, c.request.PathValue("tenant"), c.operation(reason))
-	return reply{status: http.StatusAccepted, body: encodePurge(p)}, a.afterKeyChange(ctx, err)
+	p, err := c.Client.PurgeTenant(ctx, c.Request.PathValue("tenant"), c.Operation(reason))
+	return route.Reply{Status: http.StatusAccepted, Body: encodePurge(p)}, a.afterKeyChange(ctx, err)
 }
 
-func getPurge(ctx context.Context, c *call) (reply, error) {
-	p, err := c.client.GetPurge(ctx, c.request.PathValue("tenant"))
-	return reply{body: encodePurge(p)}, err
+func getPurge(ctx context.Context, c *route.Call) (route.Reply, error) {
+	p, err := c.Client.GetPurge(ctx, c.Request.PathValue("tenant"))
+	return route.Reply{Body: encodePurge(p)}, err
 }
 
 func encodePurge(p notifyq.Purge) api.Purge {

@@ -11,6 +11,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -42,18 +43,27 @@ func New(cfg Config) (http.Handler, error) {
 		return nil, err
 	}
 	s, table := server{cfg.Users}, handler.(route.Table)
-	backend, own := slices.Concat(s.noticeRoutes(), s.userRoutes(), s.inboxRoutes(), s.profileRoutes()), ownRoutes()
+	backend := slices.Concat(s.noticeRoutes(), s.userRoutes(), s.inboxRoutes(), s.profileRoutes())
+	for i := range backend {
+		backend[i].AnyTenant = true
+	}
+	backend = append(backend, s.categoryRoutes()...)
+	own := ownRoutes()
 	if cfg.Users == nil {
 		table.Disable("Users are not enabled on this server. The operator must set USERS=true for the API and the workers.", append(backend, own...)...)
 		return handler, nil
 	}
 	for _, r := range backend {
-		r.Serve, r.Channels = withJSONNames(r.Serve), []notifyq.Channel{users.Inbox}
+		r.Serve = withTenantCheck(withJSONNames(r.Serve))
+		r.Channels = []notifyq.Channel{users.Inbox}
+		r.UnknownLast = true
 		table.Add(r)
 	}
 	me := cfg.Users.Handler()
 	for _, r := range own {
+		r.Serve = nil
 		r.Handler = me
+		r.EndUser = true
 		table.Add(r)
 	}
 	return handler, nil
@@ -62,9 +72,19 @@ func New(cfg Config) (http.Handler, error) {
 type server struct{ users *users.Client }
 
 // of returns the client for the call's tenant.
-func (s server) of(c *route.Call) *users.Client { return s.users.ForTenant(c.Tenant) }
+func (s server) of(c *route.Call) *users.Client {
+	return s.users.ForTenant(cmp.Or(c.Query.Get("tenant"), c.Tenant))
+}
 
-const scopeUsers = string(httpapi.ScopeUsers)
+// withTenantCheck refuses a tenant's caller that names another tenant. server.of relies on it.
+func withTenantCheck(serve route.Serve) route.Serve {
+	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
+		if named := c.Query.Get("tenant"); named != "" && !c.AllTenants && named != c.Tenant {
+			return route.Reply{}, invalid("tenant", "must match the client's tenant")
+		}
+		return serve(ctx, c)
+	}
+}
 
 // userID returns the path's {user}. The request log omits a wildcard of that name even if it is a UUID.
 func userID(c *route.Call) string { return c.Request.PathValue("user") }
@@ -94,17 +114,17 @@ var (
 )
 
 // withJSONNames makes the library's validation errors name the request's members.
-func withJSONNames(serve func(context.Context, *route.Call) (any, error)) func(context.Context, *route.Call) (any, error) {
-	return func(ctx context.Context, c *route.Call) (any, error) {
-		body, err := serve(ctx, c)
+func withJSONNames(serve route.Serve) route.Serve {
+	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
+		done, err := serve(ctx, c)
 		var renamed []error
 		for _, broken := range route.Refusals(err) {
 			renamed = append(renamed, invalid(fieldPart.ReplaceAllStringFunc(broken.Field, jsonName), broken.Rule))
 		}
 		if renamed == nil {
-			return body, err
+			return done, err
 		}
-		return nil, errors.Join(renamed...)
+		return route.Reply{}, errors.Join(renamed...)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/route"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/users"
@@ -19,36 +20,38 @@ import (
 
 // sharedRoutes returns the routes that a backend calls under /users/{user}, and a user under /me. whose is part of their IDs.
 func (s server) sharedRoutes(prefix, whose string) []route.Route {
-	flag, text := &huma.Schema{Type: huma.TypeBoolean}, &huma.Schema{Type: huma.TypeString}
 	return []route.Route{{
 		Op: operation("get-"+whose+"-preferences", http.MethodGet, prefix+"/preferences", "Get preferences",
 			"Returns an entry for each channel of each category."),
-		Serve: s.getPreferences, Response: preferences{}, Returns: "The preferences",
+		Serve:     s.getPreferences,
+		Successes: route.OK[preferences]("The preferences"),
 	}, {
 		Op: operation("set-"+whose+"-preferences", http.MethodPatch, prefix+"/preferences", "Change preferences",
 			"Stores the listed choices, all or none. Opting in never lifts a STOP, a complaint or an operator's block. "+
 				"Under /me/, turning off a category's last channel turns off the whole category."),
-		Serve: s.setPreferences, Body: preferenceChanges{}, Batch: true,
-		Example:  `{"preferences": [{"category": "mention", "channel": "EMAIL", "enabled": false}]}`,
-		Response: preferences{}, Returns: "All preferences",
+		Serve: s.setPreferences, Batch: true,
+		Body:      route.JSON[preferenceChanges](`{"preferences": [{"category": "mention", "channel": "EMAIL", "enabled": false}]}`),
+		Successes: route.OK[preferences]("All preferences"),
 	}, {
 		Op: operation("get-"+whose+"-inbox", http.MethodGet, prefix+"/inbox", "List the inbox",
 			"Returns items, newest first, and the unread and unseen counts, which stop at 100. The texts are plain text."),
 		Query: []route.Parameter{
-			{Name: "unread", Doc: "Only unread items", Schema: flag},
-			{Name: "archived", Doc: "Only archived items, which are otherwise omitted", Schema: flag},
+			route.Boolean("unread", "Only unread items"),
+			route.Boolean("archived", "Only archived items, which are otherwise omitted"),
 			{Name: "limit", Doc: "Defaults to 20", Schema: &huma.Schema{Type: huma.TypeInteger, Minimum: new(1.0), Maximum: new(100.0)}},
-			{Name: "cursor", Doc: "The nextCursor of the previous page", Schema: text},
-			{Name: "key", Doc: "Only the item of the notice with this idempotency key. Under /me/, the server must show keys", Schema: text},
-			{Name: "group", Doc: "Only the items of this group. Under /me/, the server must show keys", Schema: text},
-			{Name: "category", Doc: "Only the items of this category. Give at most one of key, group and category", Schema: text},
+			route.Text("cursor", "The nextCursor of the previous page"),
+			route.Text("key", "Only the item of the notice with this idempotency key. Under /me/, the server must show keys"),
+			route.Text("group", "Only the items of this group. Under /me/, the server must show keys"),
+			route.Text("category", "Only the items of this category. Give at most one of key, group and category"),
 		},
-		Serve: s.getInbox, Response: inboxPage{}, Returns: "A page of items",
+		Serve:     s.getInbox,
+		Successes: route.OK[inboxPage]("A page of items"),
 	}, {
 		Op: operation("mark-"+whose+"-inbox", http.MethodPost, prefix+"/inbox/mark", "Mark inbox items",
 			"Give one of ids, upTo, key, group and category. Unknown IDs are skipped."),
-		Serve: s.mark, Body: markItems{}, Example: `{"state": "read", "ids": ["01890000-0000-7000-8000-000000000001"]}`,
-		Response: markedItems{}, Returns: "The number of items that changed",
+		Serve:     s.mark,
+		Body:      route.JSON[markItems](`{"state": "read", "ids": ["01890000-0000-7000-8000-000000000001"]}`),
+		Successes: route.OK[markedItems]("The number of items that changed"),
 	}}
 }
 
@@ -56,26 +59,25 @@ func (s server) inboxRoutes() []route.Route {
 	routes := append(s.sharedRoutes(userPath, "user"), route.Route{
 		Op: operation("create-user-token", http.MethodPost, userPath+"/tokens", "Create a token for a user",
 			"The user's browser or app sends it to /me/ as a bearer token. Erasing the user revokes it."),
-		Serve: s.createToken, Body: createUserToken{}, BodyOptional: true, Example: `{"lifetimeSeconds": 3600}`,
-		Response: userToken{}, Returns: "The token",
+		Serve:     s.createToken,
+		Body:      route.OptionalJSON[createUserToken](`{"lifetimeSeconds": 3600}`),
+		Successes: route.OK[userToken]("The token"),
 	})
 	for i := range routes {
-		routes[i].Scope, routes[i].Problems = scopeUsers, missing
+		routes[i].Scope, routes[i].Problems = auth.ScopeUsers, missing
 	}
 	return routes
 }
 
-// ownRoutes lists the routes of users.Client.Handler.
+// ownRoutes lists the routes of users.Client.Handler. New sets their handler.
 func ownRoutes() (all []route.Route) {
 	documented := append(server{}.sharedRoutes("/me", "own"), route.Route{
 		Op: operation("stream-own-inbox", http.MethodGet, "/me/stream", "Follow the inbox",
 			`Sends the server-sent event inbox at the start and after each change. Its data has unread, unseen and, unless the inbox is `+
 				`empty, newestId. Reconnect when the stream ends.`),
-		Stream: true, Response: inboxPage{}, Returns: "The events",
+		Successes: []route.Success{{Status: http.StatusOK, Doc: "The events", File: route.Events}},
 	})
-	hidden := func(method, path string) route.Route {
-		return route.Route{Op: huma.Operation{Method: method, Path: path, Hidden: true}}
-	}
+	hidden := func(method, path string) route.Route { return route.Hidden(method, path, nil) }
 	for _, r := range documented {
 		all = append(all, r)
 		if r.Op.Method != http.MethodPatch { // its path also has GET
@@ -118,29 +120,30 @@ func (p preferenceChange) preference() users.Preference {
 	return users.Preference{Category: p.Category, Channel: p.Channel, Enabled: p.Enabled, ChannelOff: p.ChannelOff, CategoryOff: p.CategoryOff}
 }
 
-func (s server) getPreferences(ctx context.Context, c *route.Call) (any, error) {
+func (s server) getPreferences(ctx context.Context, c *route.Call) (route.Reply, error) {
 	list, err := s.of(c).Preferences(ctx, userID(c))
 	if err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	return s.withPage(ctx, c, list)
 }
 
-func (s server) setPreferences(ctx context.Context, c *route.Call) (any, error) {
+func (s server) setPreferences(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var body preferenceChanges
 	if err := c.Decode(&body); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	list, err := s.of(c).SetPreferences(ctx, userID(c), each(body.Preferences, preferenceChange.preference)...)
 	if err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	return s.withPage(ctx, c, list)
 }
 
-func (s server) withPage(ctx context.Context, c *route.Call, list []users.Preference) (preferences, error) {
+func (s server) withPage(ctx context.Context, c *route.Call, list []users.Preference) (route.Reply, error) {
 	link, err := s.of(c).PreferencesURL(ctx, userID(c))
-	return preferences{Preferences: each(list, func(p users.Preference) preference { return preference{Preference: p} }), PageURL: link}, err
+	listed := each(list, func(p users.Preference) preference { return preference{Preference: p} })
+	return route.Reply{Body: preferences{Preferences: listed, PageURL: link}}, err
 }
 
 type inboxPage struct {
@@ -155,26 +158,27 @@ type inboxItem struct {
 	users.Item
 }
 
-func (s server) getInbox(ctx context.Context, c *route.Call) (any, error) {
+func (s server) getInbox(ctx context.Context, c *route.Call) (route.Reply, error) {
 	for _, flag := range []string{"unread", "archived"} {
 		if value := c.Query.Get(flag); value != "" && value != "true" && value != "false" {
-			return nil, invalid(flag, "must be true or false")
+			return route.Reply{}, invalid(flag, "must be true or false")
 		}
 	}
 	for _, filter := range []string{"key", "group", "category"} {
 		if c.Query.Has(filter) && c.Query.Get(filter) == "" {
-			return nil, invalid(filter, "must not be empty")
+			return route.Reply{}, invalid(filter, "must not be empty")
 		}
 	}
 	limit, err := c.Limit()
 	if err != nil {
-		return nil, invalid("limit", "must be between 1 and 100")
+		return route.Reply{}, invalid("limit", "must be between 1 and 100")
 	}
 	page, err := s.of(c).Inbox(ctx, userID(c), users.InboxParams{
 		Unread: c.Query.Get("unread") == "true", Archived: c.Query.Get("archived") == "true", Limit: limit, Cursor: c.Query.Get("cursor"),
 		Key: c.Query.Get("key"), Group: c.Query.Get("group"), Category: c.Query.Get("category"),
 	})
-	return inboxPage{InboxPage: page, Items: each(page.Items, func(item users.Item) inboxItem { return inboxItem{Item: item, Data: json.RawMessage(item.Data)} })}, ownKeyName(err)
+	items := each(page.Items, func(item users.Item) inboxItem { return inboxItem{Item: item, Data: json.RawMessage(item.Data)} })
+	return route.Reply{Body: inboxPage{InboxPage: page, Items: items}}, ownKeyName(err)
 }
 
 type markItems struct {
@@ -192,21 +196,21 @@ type markedItems struct {
 	Changed int      `json:"changed"`
 }
 
-func (s server) mark(ctx context.Context, c *route.Call) (any, error) {
+func (s server) mark(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var body markItems
 	if err := c.Decode(&body); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	selection := users.Selection{UpTo: body.UpTo, Key: body.Key, Group: body.Group, Category: body.Category}
 	for i, text := range body.IDs {
 		id, err := uuid.Parse(text)
 		if err != nil {
-			return nil, invalid(fmt.Sprintf("ids[%d]", i), "must be an item's ID")
+			return route.Reply{}, invalid(fmt.Sprintf("ids[%d]", i), "must be an item's ID")
 		}
 		selection.IDs = append(selection.IDs, id)
 	}
 	changed, err := s.of(c).Mark(ctx, userID(c), body.State, selection)
-	return markedItems{Changed: changed}, ownKeyName(err)
+	return route.Reply{Body: markedItems{Changed: changed}}, ownKeyName(err)
 }
 
 // ownKeyName keeps withJSONNames from calling an item's key idempotencyKey.
@@ -233,16 +237,16 @@ func (userToken) TransformSchema(_ huma.Registry, s *huma.Schema) *huma.Schema {
 	return s
 }
 
-func (s server) createToken(ctx context.Context, c *route.Call) (any, error) {
+func (s server) createToken(ctx context.Context, c *route.Call) (route.Reply, error) {
 	body := createUserToken{LifetimeSeconds: route.InSeconds(time.Hour)}
 	if err := c.Decode(&body); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	lifetime := body.LifetimeSeconds.Duration()
 	if lifetime == 0 { // a session with no time left must not get the default
-		return nil, invalid("lifetimeSeconds", "must be from one second to 24 hours")
+		return route.Reply{}, invalid("lifetimeSeconds", "must be from one second to 24 hours")
 	}
 	expiry := time.Now().Add(lifetime).Truncate(time.Second) // no later than the token's own
 	token, err := s.of(c).Token(ctx, userID(c), lifetime)
-	return userToken{Token: token, ExpiresAt: wire.At(expiry)}, err
+	return route.Reply{Body: userToken{Token: token, ExpiresAt: wire.At(expiry)}}, err
 }

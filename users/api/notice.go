@@ -11,45 +11,53 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/route"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/users"
 )
 
 func (s server) noticeRoutes() []route.Route {
-	const path, operate = "/categories/{name}", string(httpapi.ScopeOperate)
 	return []route.Route{{
 		Op: operation("notify-users", http.MethodPost, "/notices", "Notify up to 1,000 users",
 			"Stores a job for each user, channel and device of the category, and their inbox items, all or none. Each user gets an "+
 				"idempotency key once, so it is safe to retry after any failure."),
-		Scope: string(httpapi.ScopeSchedule), Serve: s.notify, Body: notice{}, Batch: true, Warns: true,
-		Example:  `{"idempotencyKey": "comment-17", "category": "mention", "to": ["u1"], "data": {"issue": "Login fails"}}`,
-		Response: noticeResult{}, Returns: "The new jobs, and the users who got none", Problems: []int{http.StatusConflict},
+		Scope: auth.ScopeSchedule, Serve: s.notify, Batch: true, Warns: true,
+		Body:      route.JSON[notice](`{"idempotencyKey": "comment-17", "category": "mention", "to": ["u1"], "data": {"issue": "Login fails"}}`),
+		Successes: route.OK[noticeResult]("The new jobs, and the users who got none"), Problems: []int{http.StatusConflict},
 	}, {
 		Op: operation("retract-notices", http.MethodPost, "/notices/retract", "Retract a notice or a group's notices",
 			"Removes the inbox items, cancels the jobs and takes them out of unsent digests. Later requests with their idempotency keys "+
 				"store nothing. Give either idempotencyKey or group. If nothing is found, the response has a warning."),
-		Scope: string(httpapi.ScopeSchedule), Serve: s.retract, Slow: true, Body: retraction{}, Example: `{"idempotencyKey": "comment-17"}`,
-		Response: retracted{}, Returns: "What was retracted", Problems: []int{http.StatusConflict},
-	}, {
+		Scope: auth.ScopeSchedule, Serve: s.retract, Slow: true,
+		Body:      route.JSON[retraction](`{"idempotencyKey": "comment-17"}`),
+		Successes: route.OK[retracted]("What was retracted"), Problems: []int{http.StatusConflict},
+	}}
+}
+
+// categoryRoutes take no tenant, because categories belong to none.
+func (s server) categoryRoutes() []route.Route {
+	const path = "/categories/{name}"
+	return []route.Route{{
 		Op: operation("set-category", http.MethodPut, path, "Declare or replace a category",
 			"A category lists the channels of its notices, for all tenants. Waiting jobs keep their channels and times."),
-		Scope: operate, Global: true, AllTenants: true, Serve: s.setCategory, Body: category{},
-		Example:  `{"title": "Mentions", "via": [{"channel": "INBOX"}, {"channel": "EMAIL", "delaySeconds": 600, "unlessRead": true}]}`,
-		Response: storedCategory{}, Returns: "The category",
+		Scope: auth.ScopeOperate, AllTenants: true, Serve: s.setCategory,
+		Body:      route.JSON[category](`{"title": "Mentions", "via": [{"channel": "INBOX"}, {"channel": "EMAIL", "delaySeconds": 600, "unlessRead": true}]}`),
+		Successes: route.OK[storedCategory]("The category"),
 	}, {
 		Op:    operation("get-category", http.MethodGet, path, "Get a category", ""),
-		Scope: operate, Global: true, Serve: s.getCategory, Response: storedCategory{}, Returns: "The category", Problems: missing,
+		Scope: auth.ScopeOperate, Serve: s.getCategory,
+		Successes: route.OK[storedCategory]("The category"), Problems: missing,
 	}, {
 		Op:    operation("list-categories", http.MethodGet, "/categories", "List categories", ""),
-		Scope: operate, Global: true, Serve: s.listCategories, Response: categories{}, Returns: "All categories, by name",
+		Scope: auth.ScopeOperate, Serve: s.listCategories,
+		Successes: route.OK[categories]("All categories, by name"),
 	}, {
 		Op: operation("delete-category", http.MethodDelete, path, "Delete a category",
 			"Removes it from the preference page, and refuses new notices. Waiting jobs, inbox items and users' choices stay."),
-		Scope: operate, Global: true, AllTenants: true, Serve: s.deleteCategory,
-		Response: storedCategory{}, Returns: "The deleted category", Problems: missing,
+		Scope: auth.ScopeOperate, AllTenants: true, Serve: s.deleteCategory,
+		Successes: route.OK[storedCategory]("The deleted category"), Problems: missing,
 	}}
 }
 
@@ -85,10 +93,10 @@ var priorities = map[string]notifyq.Priority{
 	"": notifyq.PriorityNormal, "LOW": notifyq.PriorityLow, "NORMAL": notifyq.PriorityNormal, "HIGH": notifyq.PriorityHigh,
 }
 
-func (s server) notify(ctx context.Context, c *route.Call) (any, error) {
+func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var n notice
 	if err := c.Decode(&n); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	done, err := s.of(c).Notify(ctx, users.Notice{
 		Key: n.IdempotencyKey, Category: n.Category, To: n.To, Template: n.Template, Data: n.Data, Extra: n.Extra, DigestKey: n.DigestKey,
@@ -110,7 +118,7 @@ func (s server) notify(ctx context.Context, c *route.Call) (any, error) {
 		}
 	}
 	result.Warning = strings.TrimSpace(result.Warning + " " + done.Warning)
-	return result, err
+	return route.Reply{Body: result}, err
 }
 
 type retraction struct {
@@ -123,13 +131,13 @@ type retracted struct {
 	users.Retracted
 }
 
-func (s server) retract(ctx context.Context, c *route.Call) (any, error) {
+func (s server) retract(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var body retraction
 	if err := c.Decode(&body); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	done, err := s.of(c).Retract(core.WithActor(ctx, c.Actor), users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
-	return retracted{Retracted: done}, err
+	return route.Reply{Body: retracted{Retracted: done}}, err
 }
 
 type category struct {
@@ -163,14 +171,14 @@ type categories struct {
 	Items []storedCategory `json:"items" nullable:"false"`
 }
 
-func (s server) setCategory(ctx context.Context, c *route.Call) (any, error) {
+func (s server) setCategory(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var body category
 	if err := c.Decode(&body); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	name := c.Request.PathValue("name")
 	if body.Name != "" && body.Name != name {
-		return nil, invalid("name", "must be omitted or match the request's name")
+		return route.Reply{}, invalid("name", "must be omitted or match the request's name")
 	}
 	cat := users.Category{Title: body.Title, Via: each(body.Via, func(v via) users.Via {
 		return users.Via{
@@ -179,30 +187,31 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (any, error) {
 			Expire: v.Expire,
 		}
 	})}
-	return encodeCategory(name, cat), s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat)
+	return route.Reply{Body: encodeCategory(name, cat)}, s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat)
 }
 
-func (s server) getCategory(ctx context.Context, c *route.Call) (any, error) {
+func (s server) getCategory(ctx context.Context, c *route.Call) (route.Reply, error) {
 	name := c.Request.PathValue("name")
 	all, err := s.users.Categories(ctx)
 	cat, found := all[name]
 	if err == nil && !found {
 		err = notifyq.ErrNotFound
 	}
-	return encodeCategory(name, cat), err
+	return route.Reply{Body: encodeCategory(name, cat)}, err
 }
 
-func (s server) deleteCategory(ctx context.Context, c *route.Call) (any, error) {
+func (s server) deleteCategory(ctx context.Context, c *route.Call) (route.Reply, error) {
 	deleted, err := s.getCategory(ctx, c)
 	if err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	return deleted, s.users.DeleteCategory(core.WithActor(ctx, c.Actor), c.Request.PathValue("name"))
 }
 
-func (s server) listCategories(ctx context.Context, _ *route.Call) (any, error) {
+func (s server) listCategories(ctx context.Context, _ *route.Call) (route.Reply, error) {
 	all, err := s.users.Categories(ctx)
-	return categories{Items: each(slices.Sorted(maps.Keys(all)), func(name string) storedCategory { return encodeCategory(name, all[name]) })}, err
+	items := each(slices.Sorted(maps.Keys(all)), func(name string) storedCategory { return encodeCategory(name, all[name]) })
+	return route.Reply{Body: categories{Items: items}}, err
 }
 
 func encodeCategory(name string, cat users.Category) storedCategory {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/users"
 )
@@ -16,30 +16,33 @@ import (
 // profileRoutes combine users with their jobs, so they need the scopes for both.
 func (s server) profileRoutes() []route.Route {
 	const everyTenant = "With the tenants scope and without a tenant, it covers all tenants."
-	read := []string{string(httpapi.ScopeRead)}
+	read := []auth.Scope{auth.ScopeRead}
 	paging := func(doc string, most float64) []route.Parameter {
 		return []route.Parameter{
 			{Name: "limit", Doc: doc, Schema: &huma.Schema{Type: huma.TypeInteger, Minimum: new(1.0), Maximum: &most}},
-			{Name: "cursor", Doc: "The nextCursor of the previous page", Schema: &huma.Schema{Type: huma.TypeString}},
+			route.Text("cursor", "The nextCursor of the previous page"),
 		}
 	}
 	return []route.Route{{
 		Op:    operation("list-users", http.MethodGet, "/users", "List users", everyTenant),
-		Scope: scopeUsers, Also: read, Serve: s.listUsers, Query: paging("Defaults to 50", 1000), Response: users.UserPage{}, Returns: "A page of users",
+		Scope: auth.ScopeUsers, Also: read, Serve: s.listUsers, Query: paging("Defaults to 50", 1000),
+		Successes: route.OK[users.UserPage]("A page of users"),
 	}, {
 		Op:    operation("search-users", http.MethodPost, "/users/search", "Find users by ID or address", everyTenant),
-		Scope: scopeUsers, Also: read, Serve: s.searchUsers, Body: userSearch{}, Example: `{"query": "ann@example.com"}`,
-		Response: users.UserPage{}, Returns: "A page of users",
+		Scope: auth.ScopeUsers, Also: read, Serve: s.searchUsers,
+		Body:      route.JSON[userSearch](`{"query": "ann@example.com"}`),
+		Successes: route.OK[users.UserPage]("A page of users"),
 	}, {
 		Op: operation("explain-user", http.MethodGet, userPath+"/explain", "Explain what a user has received",
 			"Returns the contacts, preferences, blocks and recent notices, with each channel's outcome or why it was skipped."),
-		Scope: scopeUsers, Also: read, Serve: s.explainUser, Query: paging("The number of notices. Defaults to 10", 50),
-		Response: users.Profile{}, Returns: "The user's profile", Problems: missing,
+		Scope: auth.ScopeUsers, Also: read, Serve: s.explainUser, Query: paging("The number of notices. Defaults to 10", 50),
+		Successes: route.OK[users.Profile]("The user's profile"), Problems: missing,
 	}, {
 		Op: operation("export-user", http.MethodPost, userPath+"/export", "Export everything about a user",
 			"The access is recorded in the audit log. If the export fails midway, the response is aborted."),
-		Scope: scopeUsers, Also: []string{read[0], string(httpapi.ScopeReveal)}, Download: true, Serve: s.exportUser,
-		Body: exportUser{}, Example: `{"reason": "Ticket 1234"}`, Response: userExport{}, Returns: "The user's data", Problems: missing,
+		Scope: auth.ScopeUsers, Also: []auth.Scope{auth.ScopeRead, auth.ScopeReveal}, Transfer: true, Serve: s.exportUser,
+		Body:      route.JSON[exportUser](`{"reason": "Ticket 1234"}`),
+		Successes: route.OK[userExport]("The user's data"), Problems: missing,
 	}}
 }
 
@@ -49,38 +52,42 @@ type userSearch struct {
 	Cursor string `json:"cursor,omitempty" doc:"The nextCursor of the previous page"`
 }
 
-func (s server) listUsers(ctx context.Context, c *route.Call) (any, error) {
+func (s server) listUsers(ctx context.Context, c *route.Call) (route.Reply, error) {
 	limit, err := c.Limit()
 	if err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	return s.list(ctx, c, users.ListParams{Limit: limit, Cursor: c.Query.Get("cursor")})
 }
 
-func (s server) searchUsers(ctx context.Context, c *route.Call) (any, error) {
+func (s server) searchUsers(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var body userSearch
 	if err := c.Decode(&body); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	if body.Query == "" {
-		return nil, invalid("query", "must not be empty")
+		return route.Reply{}, invalid("query", "must not be empty")
 	}
 	return s.list(ctx, c, users.ListParams{Search: body.Query, Limit: body.Limit, Cursor: body.Cursor})
 }
 
-func (s server) list(ctx context.Context, c *route.Call, p users.ListParams) (users.UserPage, error) {
-	if p.AllTenants = c.AnyTenant; p.AllTenants {
-		return s.users.List(ctx, p)
+func (s server) list(ctx context.Context, c *route.Call, p users.ListParams) (route.Reply, error) {
+	client := s.of(c)
+	if c.ActsForTenants && !c.Query.Has("tenant") {
+		client = s.users
+		p.AllTenants = true
 	}
-	return s.of(c).List(ctx, p)
+	page, err := client.List(ctx, p)
+	return route.Reply{Body: page}, err
 }
 
-func (s server) explainUser(ctx context.Context, c *route.Call) (any, error) {
+func (s server) explainUser(ctx context.Context, c *route.Call) (route.Reply, error) {
 	limit, err := c.Limit()
 	if err != nil {
-		return nil, invalid("limit", "must be between 1 and 50")
+		return route.Reply{}, invalid("limit", "must be between 1 and 50")
 	}
-	return s.of(c).Explain(ctx, userID(c), users.ExplainParams{Limit: limit, Cursor: c.Query.Get("cursor")})
+	profile, err := s.of(c).Explain(ctx, userID(c), users.ExplainParams{Limit: limit, Cursor: c.Query.Get("cursor")})
+	return route.Reply{Body: profile}, err
 }
 
 type exportUser struct {
@@ -99,10 +106,11 @@ type userExport struct {
 	Jobs            []json.RawMessage `json:"jobs" nullable:"false" doc:"Each job with its payload, attempts and reports"`
 }
 
-func (s server) exportUser(ctx context.Context, c *route.Call) (any, error) {
+func (s server) exportUser(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var body exportUser
 	if err := c.Decode(&body); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
-	return nil, s.of(c).Export(ctx, userID(c), c.Download, notifyq.Operation{Actor: c.Actor, Reason: body.Reason})
+	file := &httpserver.Download{To: c.Response, Name: "export.json", MediaType: "application/json"}
+	return route.Reply{Sent: true}, file.End(ctx, s.of(c).Export(ctx, userID(c), file, c.Operation(body.Reason)))
 }

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/route"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/users"
@@ -25,33 +25,40 @@ func (s server) userRoutes() []route.Route {
 	return []route.Route{{
 		Op: operation("put-user", http.MethodPut, userPath, "Create or replace a user",
 			"Waiting jobs follow a changed address. An address that is left out is removed. Devices and preferences are kept."),
-		Scope: scopeUsers, Warns: true, Serve: s.putUser, Body: user{}, Example: "{" + userMembers + "}",
-		Response: storedUser{}, Returns: "The user", Problems: missingOrPurging,
+		Scope: auth.ScopeUsers, Warns: true, Serve: s.putUser,
+		Body:      route.JSON[user]("{" + userMembers + "}"),
+		Successes: route.OK[storedUser]("The user"), Problems: missingOrPurging,
 	}, {
 		Op:    operation("get-user", http.MethodGet, userPath, "Get a user", ""),
-		Scope: scopeUsers, Serve: s.getUser, Response: storedUser{}, Returns: "The user", Problems: missing,
+		Scope: auth.ScopeUsers, Serve: s.getUser,
+		Successes: route.OK[storedUser]("The user"), Problems: missing,
 	}, {
 		Op: operation("put-users", http.MethodPost, "/users/batch", "Create or replace up to 1,000 users",
 			"Stores all of them or none. A refusal names every invalid user."),
-		Scope: scopeUsers, Warns: true, Serve: s.putUsers, Body: userBatch{}, Batch: true, Example: `{"users": [{"id": "u1", ` + userMembers + `}]}`,
-		Response: storedUsers{}, Returns: "The number of users", Problems: []int{http.StatusConflict},
+		Scope: auth.ScopeUsers, Warns: true, Serve: s.putUsers, Batch: true,
+		Body:      route.JSON[userBatch](`{"users": [{"id": "u1", ` + userMembers + `}]}`),
+		Successes: route.OK[storedUsers]("The number of users"), Problems: []int{http.StatusConflict},
 	}, {
 		Op: operation("add-device", http.MethodPost, userPath+"/devices", "Register a device",
 			"Repeat the request whenever the app starts. A token that belonged to another user moves to this one."),
-		Scope: scopeUsers, Warns: true, Serve: s.changeDevice((*users.Client).AddDevice), Body: device{}, Example: tokenMember,
-		Response: devices{}, Returns: "The user's devices", Problems: missingOrPurging,
+		Scope: auth.ScopeUsers, Warns: true, Serve: s.changeDevice((*users.Client).AddDevice),
+		Body:      route.JSON[device](tokenMember),
+		Successes: route.OK[devices]("The user's devices"), Problems: missingOrPurging,
 	}, {
 		Op:    operation("list-devices", http.MethodGet, userPath+"/devices", "List a user's devices", ""),
-		Scope: scopeUsers, Serve: s.listDevices, Response: devices{}, Returns: "The user's devices", Problems: missing,
+		Scope: auth.ScopeUsers, Serve: s.listDevices,
+		Successes: route.OK[devices]("The user's devices"), Problems: missing,
 	}, {
 		Op:    operation("remove-device", http.MethodPost, userPath+"/devices/remove", "Remove a device", "The token is in the body, to keep it out of URLs."),
-		Scope: scopeUsers, Serve: s.changeDevice((*users.Client).RemoveDevice), Body: device{}, Example: tokenMember,
-		Response: devices{}, Returns: "The remaining devices", Problems: missingOrPurging,
+		Scope: auth.ScopeUsers, Serve: s.changeDevice((*users.Client).RemoveDevice),
+		Body:      route.JSON[device](tokenMember),
+		Successes: route.OK[devices]("The remaining devices"), Problems: missingOrPurging,
 	}, {
 		Op: operation("erase-user", http.MethodPost, userPath+"/erase", "Erase a user",
 			"Cancels the user's jobs, removes their personal data, and revokes their tokens and links. Repeat the request until inFlight is 0."),
-		Scope: string(httpapi.ScopeOperate), Serve: s.erase, Body: eraseUser{}, BodyOptional: true, Example: `{"reason": "Ticket 1234"}`,
-		Response: erasedUser{}, Returns: "The number of jobs",
+		Scope: auth.ScopeOperate, Serve: s.erase,
+		Body:      route.OptionalJSON[eraseUser](`{"reason": "Ticket 1234"}`),
+		Successes: route.OK[erasedUser]("The number of jobs"),
 	}}
 }
 
@@ -82,27 +89,27 @@ type storedUser struct {
 	Addresses map[notifyq.Channel]string `json:"addresses"`
 }
 
-func (s server) putUser(ctx context.Context, c *route.Call) (any, error) {
+func (s server) putUser(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var u user
 	if err := c.Decode(&u); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	if u.ID != "" && u.ID != userID(c) {
-		return nil, invalid("id", "must be omitted or match the request's user")
+		return route.Reply{}, invalid("id", "must be omitted or match the request's user")
 	}
 	u.ID = userID(c)
 	if err := s.of(c).Put(ctx, u.user()); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	return s.getUser(ctx, c)
 }
 
-func (s server) getUser(ctx context.Context, c *route.Call) (any, error) {
+func (s server) getUser(ctx context.Context, c *route.Call) (route.Reply, error) {
 	u, err := s.of(c).Get(ctx, userID(c))
 	if u.Addresses == nil {
 		u.Addresses = map[notifyq.Channel]string{}
 	}
-	return storedUser{ID: u.ID, Name: wire.Text(u.Name), Locale: wire.Text(u.Locale), TimeZone: wire.Text(u.TimeZone), Addresses: u.Addresses}, err
+	return route.Reply{Body: storedUser{ID: u.ID, Name: wire.Text(u.Name), Locale: wire.Text(u.Locale), TimeZone: wire.Text(u.TimeZone), Addresses: u.Addresses}}, err
 }
 
 type userBatch struct {
@@ -114,19 +121,19 @@ type storedUsers struct {
 	Stored int      `json:"stored"`
 }
 
-func (s server) putUsers(ctx context.Context, c *route.Call) (any, error) {
+func (s server) putUsers(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var batch userBatch
 	if err := c.Decode(&batch); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	if len(batch.Users) == 0 {
-		return nil, invalid("users", "must not be empty")
+		return route.Reply{}, invalid("users", "must not be empty")
 	}
 	err := s.of(c).Put(ctx, each(batch.Users, user.user)...)
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && len(batch.Users) == 1 && broken.Field != "Tenant" {
 		err = invalid("Users[0]."+broken.Field, broken.Rule) // Put gives a single user no index
 	}
-	return storedUsers{Stored: len(batch.Users)}, err
+	return route.Reply{Body: storedUsers{Stored: len(batch.Users)}}, err
 }
 
 // device has the fields of users.Device.
@@ -148,24 +155,25 @@ type devices struct {
 	Items []storedDevice `json:"items" nullable:"false" doc:"The most recently registered first"`
 }
 
-func (s server) changeDevice(change func(*users.Client, context.Context, string, users.Device) error) func(context.Context, *route.Call) (any, error) {
-	return func(ctx context.Context, c *route.Call) (any, error) {
+func (s server) changeDevice(change func(*users.Client, context.Context, string, users.Device) error) route.Serve {
+	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
 		var d device
 		if err := c.Decode(&d); err != nil {
-			return nil, err
+			return route.Reply{}, err
 		}
 		if err := change(s.of(c), ctx, userID(c), users.Device(d)); err != nil {
-			return nil, err
+			return route.Reply{}, err
 		}
 		return s.listDevices(ctx, c)
 	}
 }
 
-func (s server) listDevices(ctx context.Context, c *route.Call) (any, error) {
+func (s server) listDevices(ctx context.Context, c *route.Call) (route.Reply, error) {
 	all, err := s.of(c).Devices(ctx, userID(c))
-	return devices{Items: each(all, func(d users.Device) storedDevice {
+	items := each(all, func(d users.Device) storedDevice {
 		return storedDevice{Channel: d.Channel, Token: d.Token, Subscription: d.Subscription}
-	})}, err
+	})
+	return route.Reply{Body: devices{Items: items}}, err
 }
 
 type eraseUser struct {
@@ -178,20 +186,20 @@ type erasedUser struct {
 	Warning string `json:"warning,omitempty" doc:"Present if there was nothing to erase, or if other people's jobs may still have an address of the user"`
 }
 
-func (s server) erase(ctx context.Context, c *route.Call) (any, error) {
+func (s server) erase(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var body eraseUser
 	if err := c.Decode(&body); err != nil {
-		return nil, err
+		return route.Reply{}, err
 	}
 	_, err := s.of(c).Get(ctx, userID(c))
 	unknown := errors.Is(err, notifyq.ErrNotFound)
 	if err != nil && !unknown {
-		return nil, err
+		return route.Reply{}, err
 	}
-	done, err := s.of(c).Erase(ctx, userID(c), notifyq.Operation{Actor: c.Actor, Reason: body.Reason})
+	done, err := s.of(c).Erase(ctx, userID(c), c.Operation(body.Reason))
 	result := erasedUser{Erased: wire.Erased{Erased: done.Erased, Cancelled: done.Cancelled, InFlight: done.InFlight}, Warning: done.Warning}
 	if unknown && done.Erased+done.InFlight == 0 {
 		result.Warning = "The user is unknown in this tenant, or was already erased."
 	}
-	return result, err
+	return route.Reply{Body: result}, err
 }

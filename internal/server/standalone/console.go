@@ -5,9 +5,8 @@ import (
 	"log/slog"
 	"net/http"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/server/signin"
 )
 
@@ -20,11 +19,11 @@ func (h *Handler) addConsole(keys *auth.Door) {
 		Client: h.cfg.Client, Door: keys, Sessions: h.cfg.Console, Share: h.ServePage, RequireReason: h.cfg.RequireReason,
 		Logger: cmp.Or(h.cfg.Logger, slog.New(slog.DiscardHandler)),
 	}))
-	h.Handle(hidden(consolePath), func(w http.ResponseWriter, _ *http.Request) {
+	h.Add(route.Hidden(http.MethodGet, consolePath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "console/") // relative, because a proxy may have stripped a prefix
 		w.WriteHeader(http.StatusSeeOther)
-	})
+	}))
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
-		h.Handle(&huma.Operation{Method: method, Path: consolePath + "/{page...}", Hidden: true}, console.ServeHTTP)
+		h.Add(route.Hidden(method, consolePath+"/{page...}", console.ServeHTTP))
 	}
 }

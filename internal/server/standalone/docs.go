@@ -6,8 +6,9 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/danielgtaylor/huma/v2"
 	"github.com/swaggest/swgui/v5emb"
+
+	"github.com/notifyq/notifyq/internal/server/route"
 )
 
 // pageFiles hold the documentation page. It has no inline scripts or styles, so its CSP can forbid them.
@@ -22,7 +23,7 @@ const pageCSP = "default-src 'none'; script-src 'self'; style-src 'self'; img-sr
 // addDocs serves the OpenAPI document and Swagger UI. Call it after all other routes are added.
 func (h *Handler) addDocs() {
 	encode := sync.OnceValues(func() ([]byte, error) { return json.Marshal(h.OpenAPI()) }) // takes several MB
-	h.Handle(hidden("/openapi.json"), func(w http.ResponseWriter, _ *http.Request) {
+	h.Add(route.Hidden(http.MethodGet, "/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		document, err := encode()
 		if err != nil {
 			http.Error(w, "the OpenAPI document could not be encoded", http.StatusInternalServerError)
@@ -30,29 +31,24 @@ func (h *Handler) addDocs() {
 		}
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(document)
-	})
+	}))
 	own := map[string]string{"/docs": "index.html", "/docs/start.js": "start.js", "/docs/frame.css": "frame.css"}
 	for path, file := range own {
-		h.Handle(hidden(path), func(w http.ResponseWriter, r *http.Request) {
+		h.Add(route.Hidden(http.MethodGet, path, func(w http.ResponseWriter, r *http.Request) {
 			pageHeaders(w)
 			http.ServeFileFS(w, r, pageFiles, "page/"+file)
-		})
+		}))
 	}
 	bundle := v5emb.New("notifyq", "/openapi.json", "/docs")
 	for _, file := range []string{"swagger-ui.css", "swagger-ui-bundle.js", "favicon-32x32.png"} {
-		h.Handle(hidden("/docs/"+file), func(w http.ResponseWriter, r *http.Request) {
+		h.Add(route.Hidden(http.MethodGet, "/docs/"+file, func(w http.ResponseWriter, r *http.Request) {
 			pageHeaders(w)
 			bundle.ServeHTTP(w, r)
-		})
+		}))
 	}
 }
 
 func pageHeaders(w http.ResponseWriter) {
 	w.Header().Set("Content-Security-Policy", pageCSP)
 	w.Header().Set("Cache-Control", "no-cache")
-}
-
-// hidden returns a GET route that is omitted from the OpenAPI document.
-func hidden(path string) *huma.Operation {
-	return &huma.Operation{Method: http.MethodGet, Path: path, Hidden: true}
 }

@@ -6,12 +6,13 @@ import (
 	"net/http"
 
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/route"
 )
 
 // addInbox mounts the preview. It shows every tenant's messages unmasked, so it needs an unrestricted key
 // once keys exist. A browser sends the key as the password of basic authentication.
 func (h *Handler) addInbox(keys *auth.Door) {
-	h.Handle(hidden("/inbox"), func(w http.ResponseWriter, r *http.Request) {
+	h.Add(route.Hidden(http.MethodGet, "/inbox", func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()
 		key, err := keys.Find(r.Context(), cmp.Or(auth.Presented(r), password))
 		switch keyless := errors.Is(err, auth.ErrNoKeys); {
@@ -25,5 +26,5 @@ func (h *Handler) addInbox(keys *auth.Door) {
 		default:
 			http.Error(w, "The API keys cannot be read because the database is unavailable.", http.StatusServiceUnavailable)
 		}
-	})
+	}))
 }

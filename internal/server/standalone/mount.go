@@ -3,19 +3,11 @@ package standalone
 import (
 	"net/http"
 	"reflect"
-	"strconv"
 
 	"github.com/danielgtaylor/huma/v2"
-)
 
-// mounted is a route with its own handler. It needs no API key and exposes no job data.
-type mounted struct {
-	handler   http.Handler
-	op        huma.Operation
-	responses map[int]string
-	content   map[string]*huma.MediaType // of all responses
-	problems  []int
-}
+	"github.com/notifyq/notifyq/internal/server/route"
+)
 
 // These types document the responses of handlers in other packages. A test keeps them consistent.
 type (
@@ -71,64 +63,48 @@ type (
 	}
 )
 
+// mount adds the routes whose handlers are configured. They need no API key and expose no job data.
 func (h *Handler) mount() {
-	healthy := map[int]string{http.StatusOK: "Healthy", http.StatusServiceUnavailable: "Unhealthy"}
-	for _, m := range []mounted{
-		{h.cfg.Health, huma.Operation{
-			OperationID: "get-health", Method: http.MethodGet, Path: "/health", Summary: "Check database connectivity",
-		}, healthy, h.content(healthCheckBody{}), nil},
-		{h.cfg.Health, huma.Operation{
-			OperationID: "get-livez", Method: http.MethodGet, Path: "/livez", Summary: "Check liveness",
-		}, map[int]string{http.StatusOK: "Alive"}, h.content(livenessBody{}), nil},
-		{h.cfg.Health, huma.Operation{
-			OperationID: "get-readyz", Method: http.MethodGet, Path: "/readyz", Summary: "Check readiness",
-		}, healthy, h.content(readinessBody{}), nil},
-		{h.cfg.Metrics, huma.Operation{
-			OperationID: "get-metrics", Method: http.MethodGet, Path: "/metrics", Summary: "Retrieve metrics",
-			Description: "Returns the Prometheus text format, or a JSON summary if the Accept header prefers application/json.",
-		}, map[int]string{http.StatusOK: "The metrics"}, h.content(metricsSummaryBody{}, "text/plain"), []int{http.StatusServiceUnavailable}},
-		{h.cfg.Demo, huma.Operation{
+	op := func(id, path, summary, description string) huma.Operation {
+		return huma.Operation{OperationID: id, Method: http.MethodGet, Path: path, Summary: summary, Description: description, Tags: []string{"health"}}
+	}
+	for _, r := range []route.Route{{
+		Op:        op("get-health", "/health", "Check database connectivity", ""),
+		Successes: healthResponses[healthCheckBody](),
+		Handler:   h.cfg.Health,
+	}, {
+		Op:        op("get-livez", "/livez", "Check liveness", ""),
+		Successes: route.OK[livenessBody]("Alive"),
+		Handler:   h.cfg.Health,
+	}, {
+		Op:        op("get-readyz", "/readyz", "Check readiness", ""),
+		Successes: healthResponses[readinessBody](),
+		Handler:   h.cfg.Health,
+	}, {
+		Op: op("get-metrics", "/metrics", "Retrieve metrics",
+			"Returns the Prometheus text format, or a JSON summary if the Accept header prefers application/json."),
+		Successes: []route.Success{{Status: http.StatusOK, Doc: "The metrics", Type: reflect.TypeFor[metricsSummaryBody](), File: route.PlainText}},
+		Problems:  []int{http.StatusServiceUnavailable},
+		Handler:   h.cfg.Metrics,
+	}, {
+		Op: huma.Operation{
 			OperationID: "receive-demo-webhook", Method: http.MethodPost, Path: "/webhooks/mock", Summary: "Receive an event (demo)",
 			Description: "A webhook endpoint for testing. It verifies the signature, stores event IDs and counts duplicate deliveries.",
 			Tags:        []string{"webhooks"},
-		}, map[int]string{http.StatusOK: "Received"}, h.content(demoReceiptBody{}), []int{
+		},
+		Successes: route.OK[demoReceiptBody]("Received"),
+		Problems: []int{
 			http.StatusBadRequest, http.StatusUnauthorized, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType,
 			http.StatusTooManyRequests, http.StatusServiceUnavailable,
-		}},
-	} {
-		if m.handler != nil {
-			h.Handle(h.mountedOperation(m), m.handler.ServeHTTP)
+		},
+		Handler: h.cfg.Demo,
+	}} {
+		if r.Handler != nil {
+			h.Add(r)
 		}
 	}
 }
 
-func (h *Handler) mountedOperation(m mounted) *huma.Operation {
-	op := m.op
-	if op.Tags == nil {
-		op.Tags = []string{"health"}
-	}
-	if op.Security == nil {
-		op.Security = []map[string][]string{}
-	}
-	op.Responses = map[string]*huma.Response{}
-	for status, doc := range m.responses {
-		op.Responses[strconv.Itoa(status)] = &huma.Response{Description: doc, Content: m.content}
-	}
-	for _, status := range append(m.problems, http.StatusInternalServerError) {
-		op.Responses[strconv.Itoa(status)] = h.ProblemResponse(status)
-	}
-	return &op
-}
-
-// content documents a body that is JSON of body's type, or text of one of the other media types.
-func (h *Handler) content(body any, others ...string) map[string]*huma.MediaType {
-	content := map[string]*huma.MediaType{"application/json": {Schema: h.schemaOf(body)}}
-	for _, mediaType := range others {
-		content[mediaType] = &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeString}}
-	}
-	return content
-}
-
-func (h *Handler) schemaOf(body any) *huma.Schema {
-	return h.OpenAPI().Components.Schemas.Schema(reflect.TypeOf(body), true, "")
+func healthResponses[Body any]() []route.Success {
+	return append(route.OK[Body]("Healthy"), route.Status[Body](http.StatusServiceUnavailable, "Unhealthy")...)
 }

@@ -3,9 +3,12 @@ package standalone
 import (
 	"encoding/json"
 	"net/http"
+	"reflect"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/notifyq/notifyq/internal/server/route"
 )
 
 // These types document the bodies of package reports. A test keeps them consistent.
@@ -36,7 +39,7 @@ const reportScheme = "reportToken"
 
 // addReports mounts the vendors' webhooks, which use their own authentication instead of API keys.
 func (h *Handler) addReports() {
-	h.Handle(h.reportsOperation(huma.Operation{
+	r := reportsRoute(huma.Operation{
 		OperationID: "receive-reports", Path: "/reports/{provider}", Summary: "Receive delivery reports",
 		Description: "The body and its authentication follow the vendor's webhook format. Twilio gets empty TwiML instead of JSON. " +
 			"The providers generic and smtp are described under their own paths.",
@@ -46,12 +49,15 @@ func (h *Handler) addReports() {
 				Type: huma.TypeString, Enum: []any{"ses", "resend", "sendgrid", "postmark", "mailgun", "twilio", "vonage", "smtp", "generic"},
 			},
 		}},
-	}, "text/xml"), h.cfg.Reports.ServeHTTP)
-	h.Handle(hidden("/reports/vonage"), h.cfg.Reports.ServeHTTP) // Vonage uses GET by default
+	})
+	r.Successes[0].File = "text/xml"
+	r.Handler = h.cfg.Reports
+	h.Add(r)
+	h.Add(route.Hidden(http.MethodGet, "/reports/vonage", h.cfg.Reports.ServeHTTP)) // Vonage uses GET by default
 	h.documentOwnReports()
 }
 
-// documentOwnReports describes the two formats that users send themselves. They get no routes of their own, so that logs and
+// documentOwnReports describes the two formats that users send themselves. They get no handlers of their own, so that logs and
 // metrics keep counting all reports under /reports/{provider}.
 func (h *Handler) documentOwnReports() {
 	document := h.OpenAPI()
@@ -59,12 +65,12 @@ func (h *Handler) documentOwnReports() {
 		Type: "http", Scheme: "bearer", Description: "A token from the provider's REPORTS_* setting. It is not an API key.",
 	}
 	security := []map[string][]string{{reportScheme: {}}}
-	report := h.schemaOf(genericReportBody{})
+	report := document.Components.Schemas.Schema(reflect.TypeFor[genericReportBody](), true, "")
 	document.Components.Schemas.Map()["GenericReports"] = &huma.Schema{
 		Description: "One report, or an array of them",
 		OneOf:       []*huma.Schema{report, {Type: huma.TypeArray, Items: report, MaxItems: new(10_000)}},
 	}
-	document.AddOperation(h.reportsOperation(huma.Operation{
+	h.Add(reportsRoute(huma.Operation{
 		OperationID: "receive-generic-reports", Path: "/reports/generic", Summary: "Receive reports from a custom provider",
 		Description: "Stores all reports or none.", Security: security,
 		RequestBody: &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{"application/json": {
@@ -72,7 +78,7 @@ func (h *Handler) documentOwnReports() {
 			Example: json.RawMessage(`{"kind": "bounced", "jobId": "01990000-0000-7000-8000-000000000001", "eventId": "e-17", "code": "5.1.1"}`),
 		}}},
 	}))
-	document.AddOperation(h.reportsOperation(huma.Operation{
+	h.Add(reportsRoute(huma.Operation{
 		OperationID: "receive-report-mail", Path: "/reports/smtp", Summary: "Receive a bounce or complaint mail",
 		Description: "The body is one raw email message. Other mail, such as an automatic reply, is skipped.", Security: security,
 		RequestBody: &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{
@@ -81,17 +87,16 @@ func (h *Handler) documentOwnReports() {
 	}))
 }
 
-// reportsOperation adds what all providers have in common. Their response is JSON or one of the other media types.
-func (h *Handler) reportsOperation(op huma.Operation, others ...string) *huma.Operation {
+// reportsRoute adds what all providers have in common.
+func reportsRoute(op huma.Operation) route.Route {
 	op.Method, op.Tags = http.MethodPost, []string{"webhooks"}
 	op.Description += " A provider without a REPORTS_* setting returns 404."
-	return h.mountedOperation(mounted{
-		op:        op,
-		responses: map[int]string{http.StatusOK: "The reports are stored"},
-		content:   h.content(recordedReportsBody{}, others...),
-		problems: []int{
+	return route.Route{
+		Op:        op,
+		Successes: route.OK[recordedReportsBody]("The reports are stored"),
+		Problems: []int{
 			http.StatusBadRequest, http.StatusUnauthorized, http.StatusNotFound, http.StatusRequestTimeout,
 			http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusTooManyRequests, http.StatusServiceUnavailable,
 		},
-	})
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/auth"
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -50,11 +51,10 @@ type Config struct {
 // middleware, OpenAPI document and quotas, without adding to httpapi's public surface.
 type extensible interface {
 	http.Handler
-	Handle(op *huma.Operation, serve http.HandlerFunc)
+	route.Table
 	OnKeysChanged(reload func(ctx context.Context))
 	OpenAPI() *huma.OpenAPI
 	Patterns() []string
-	ProblemResponse(status int) *huma.Response
 	ServePage(w http.ResponseWriter, r *http.Request, actor string, next http.Handler) error
 }
 

@@ -3,8 +3,7 @@ package standalone
 import (
 	"net/http"
 
-	"github.com/danielgtaylor/huma/v2"
-
+	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/unsubscribe"
 )
 
@@ -16,6 +15,6 @@ const UnsubscribePath = "/unsubscribe"
 func (h *Handler) addUnsubscribe() {
 	page := unsubscribe.Handler(h.cfg.Client, unsubscribe.Options{Logger: h.cfg.Logger, Templates: h.cfg.Templates, SenderName: h.cfg.SenderName})
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
-		h.Handle(&huma.Operation{Method: method, Path: UnsubscribePath + "/{token}", Hidden: true}, page.ServeHTTP)
+		h.Add(route.Hidden(method, UnsubscribePath+"/{token}", page.ServeHTTP))
 	}
 }
