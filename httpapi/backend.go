@@ -13,8 +13,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
-// backendEndpoints returns the routes under /tenants/{tenant} that require ScopeTenants.
-func (a *apiHandler) backendEndpoints() []route.Route {
+// backendRoutes returns the routes under /tenants/{tenant} that require ScopeTenants.
+func (a *apiHandler) backendRoutes() []route.Route {
 	op := func(id, method, path, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id, Method: method, Path: "/tenants/{tenant}" + path, Summary: summary, Description: description, Tags: []string{tagTenants},

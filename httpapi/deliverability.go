@@ -25,8 +25,8 @@ func enumOf[T ~string](words ...T) *huma.Schema {
 	return schema
 }
 
-func (a *apiHandler) deliverabilityEndpoint() route.Route {
-	return route.Route{
+func (a *apiHandler) deliverabilityRoutes() []route.Route {
+	return []route.Route{{
 		Op: huma.Operation{
 			OperationID: "get-deliverability", Method: http.MethodGet, Path: "/deliverability", Summary: "Count deliveries, bounces and complaints",
 			Description: "Counts sent jobs by delivery state, with the most hard bounces and complaints first. A request counts for about " +
@@ -46,7 +46,7 @@ func (a *apiHandler) deliverabilityEndpoint() route.Route {
 		},
 		Successes: route.OK[api.Deliverability]("The counts of a range of jobs", replicaAgeHeader),
 		Serve:     a.deliverability,
-	}
+	}}
 }
 
 func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.Reply, error) {

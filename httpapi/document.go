@@ -181,9 +181,6 @@ func allProblems(e *route.Route) []int {
 			http.StatusUnsupportedMediaType)
 	}
 	statuses = append(statuses, e.Problems...)
-	if slices.Contains(cappedOperations, e.Op.OperationID) {
-		statuses = append(statuses, http.StatusConflict)
-	}
 	slices.Sort(statuses)
 	return slices.Compact(statuses)
 }

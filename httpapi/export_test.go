@@ -20,7 +20,7 @@ type OperatorAction struct {
 }
 
 func OperatorActions() (actions []OperatorAction) {
-	for _, e := range newAPI(Config{Client: new(notifyq.Client)}).endpoints() {
+	for _, e := range newAPI(Config{Client: new(notifyq.Client)}).routes() {
 		if changes(&e) {
 			actions = append(actions, OperatorAction{e.Op.Method, e.Op.Path, e.Body != nil, takesReason(&e)})
 		}

@@ -47,91 +47,89 @@ func selectedGroup(c *route.Call) (notifyq.Group, error) {
 	return g, nil
 }
 
-func listGroupsEndpoint() route.Route {
-	return route.Route{
-		Op: huma.Operation{
-			OperationID: "list-groups", Method: http.MethodGet, Path: "/groups", Summary: "List groups", Tags: []string{tagNotifications},
-			Description: "Returns the groups that have jobs, ordered by name and then by tenant. A tenant's key sees only its own groups.",
+func groupRoutes() []route.Route {
+	return []route.Route{
+		{
+			Op: huma.Operation{
+				OperationID: "list-groups", Method: http.MethodGet, Path: "/groups", Summary: "List groups", Tags: []string{tagNotifications},
+				Description: "Returns the groups that have jobs, ordered by name and then by tenant. A tenant's key sees only its own groups.",
+			},
+			Scope: auth.ScopeRead,
+			Query: []route.Parameter{
+				route.Text("tenant", "Filter by tenant. The default is every tenant that the caller can see"),
+				route.Text("prefix", "Filter by the start of the name, which is case-sensitive"),
+				route.Integer("limit", "The page size, from 1 to 1,000. Defaults to 50"),
+				route.Text("cursor", "The nextCursor of the previous page"),
+			},
+			Successes: route.OK[api.GroupPage]("A page of groups"),
+			Serve:     listGroups,
 		},
-		Scope: auth.ScopeRead,
-		Query: []route.Parameter{
-			route.Text("tenant", "Filter by tenant. The default is every tenant that the caller can see"),
-			route.Text("prefix", "Filter by the start of the name, which is case-sensitive"),
-			route.Integer("limit", "The page size, from 1 to 1,000. Defaults to 50"),
-			route.Text("cursor", "The nextCursor of the previous page"),
+		{
+			Op: huma.Operation{
+				OperationID: "get-group", Method: http.MethodGet, Path: "/groups/{group}", Summary: "Get a group's progress",
+				Description: "Counts the group's jobs by status and estimates when the last one will finish.", Tags: []string{tagNotifications},
+			},
+			Scope:     auth.ScopeRead,
+			Query:     groupQuery(),
+			Successes: route.OK[api.GroupProgress]("The group's progress"),
+			Problems:  []int{http.StatusNotFound},
+			Serve:     getGroup,
 		},
-		Successes: route.OK[api.GroupPage]("A page of groups"),
-		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
-			limit, err := c.Limit()
-			if err != nil {
-				return route.Reply{}, err
-			}
-			groups, next, err := c.Client.ListGroups(ctx, notifyq.ListGroupsParams{
-				Tenant: c.Query.Get("tenant"), Prefix: c.Query.Get("prefix"), Limit: limit, Cursor: c.Query.Get("cursor"),
-			})
-			page := api.GroupPage{Items: make([]api.GroupSummary, len(groups)), NextCursor: api.Text(next)}
-			for i, g := range groups {
-				page.Items[i] = api.GroupSummary{Name: g.Name, Tenant: api.Text(g.Tenant), LastJobAt: api.At(g.LastJobAt), PausedAt: api.At(g.PausedAt)}
-			}
-			return route.Reply{Body: page}, err
-		},
+		groupActionRoute("pause", "Pause a group", "Stops the group's jobs within two seconds, including jobs that are scheduled later.",
+			setGroupPaused(true), http.StatusConflict),
+		groupActionRoute("resume", "Resume a group",
+			"Ends a pause. A pause in all tenants and a tenant's own pause are independent, and each must be ended.", setGroupPaused(false)),
+		groupActionRoute("cancel", "Cancel a group", "Cancels the group's unfinished jobs and ends a pause. Sending stops within two seconds.",
+			cancelGroup),
 	}
 }
 
-func groupProgressEndpoint() route.Route {
-	return route.Route{
-		Op: huma.Operation{
-			OperationID: "get-group", Method: http.MethodGet, Path: "/groups/{group}", Summary: "Get a group's progress",
-			Description: "Counts the group's jobs by status and estimates when the last one will finish.", Tags: []string{tagNotifications},
-		},
-		Scope:     auth.ScopeRead,
-		Query:     groupQuery(),
-		Successes: route.OK[api.GroupProgress]("The group's progress"),
-		Problems:  []int{http.StatusNotFound},
-		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
-			g, err := selectedGroup(c)
-			if err != nil {
-				return route.Reply{}, err
-			}
-			p, err := g.Progress(ctx)
-			return route.Reply{Body: api.GroupProgress{
-				Total: p.Total, Pending: p.Pending, Processing: p.Processing, Sent: p.Sent, Failed: p.Failed, DeadLettered: p.DeadLettered,
-				Cancelled: p.Cancelled, Digested: p.Digested, Cancelling: p.Cancelling, PausedAt: api.At(p.PausedAt), EstimatedEnd: api.At(p.EstimatedEnd),
-				PausedInAllTenants: p.PausedInAllTenants, Tenants: p.Tenants, InboxItems: p.InboxItems, Warning: p.Warning,
-			}}, withWarning(err, p.Warning)
-		},
+func listGroups(ctx context.Context, c *route.Call) (route.Reply, error) {
+	limit, err := c.Limit()
+	if err != nil {
+		return route.Reply{}, err
 	}
+	groups, next, err := c.Client.ListGroups(ctx, notifyq.ListGroupsParams{
+		Tenant: c.Query.Get("tenant"), Prefix: c.Query.Get("prefix"), Limit: limit, Cursor: c.Query.Get("cursor"),
+	})
+	page := api.GroupPage{Items: make([]api.GroupSummary, len(groups)), NextCursor: api.Text(next)}
+	for i, g := range groups {
+		page.Items[i] = api.GroupSummary{Name: g.Name, Tenant: api.Text(g.Tenant), LastJobAt: api.At(g.LastJobAt), PausedAt: api.At(g.PausedAt)}
+	}
+	return route.Reply{Body: page}, err
 }
 
-func pauseGroupEndpoint() route.Route {
-	return groupActionEndpoint("pause", "Pause a group", "Stops the group's jobs within two seconds, including jobs that are scheduled later.",
-		setGroupPaused(true))
+func getGroup(ctx context.Context, c *route.Call) (route.Reply, error) {
+	g, err := selectedGroup(c)
+	if err != nil {
+		return route.Reply{}, err
+	}
+	p, err := g.Progress(ctx)
+	return route.Reply{Body: api.GroupProgress{
+		Total: p.Total, Pending: p.Pending, Processing: p.Processing, Sent: p.Sent, Failed: p.Failed, DeadLettered: p.DeadLettered,
+		Cancelled: p.Cancelled, Digested: p.Digested, Cancelling: p.Cancelling, PausedAt: api.At(p.PausedAt), EstimatedEnd: api.At(p.EstimatedEnd),
+		PausedInAllTenants: p.PausedInAllTenants, Tenants: p.Tenants, InboxItems: p.InboxItems, Warning: p.Warning,
+	}}, withWarning(err, p.Warning)
 }
 
-func resumeGroupEndpoint() route.Route {
-	return groupActionEndpoint("resume", "Resume a group",
-		"Ends a pause. A pause in all tenants and a tenant's own pause are independent, and each must be ended.", setGroupPaused(false))
-}
-
-func setGroupPaused(paused bool) func(context.Context, notifyq.Group, notifyq.Operation) (api.GroupPaused, error) {
+func setGroupPaused(paused bool) groupAction[api.GroupPaused] {
 	return func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (api.GroupPaused, error) {
 		done, err := g.SetPaused(ctx, paused, op)
 		return api.GroupPaused{Paused: done.Paused, Tenants: done.Tenants, Warning: done.Warning}, err
 	}
 }
 
-func cancelGroupEndpoint() route.Route {
-	return groupActionEndpoint("cancel", "Cancel a group", "Cancels the group's unfinished jobs and ends a pause. Sending stops within two seconds.",
-		func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (api.GroupCancelled, error) {
-			done, err := g.Cancel(ctx, op)
-			return api.GroupCancelled{
-				Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, InboxItems: done.InboxItems,
-				Tenants: done.Tenants, Warning: done.Warning,
-			}, err
-		})
+func cancelGroup(ctx context.Context, g notifyq.Group, op notifyq.Operation) (api.GroupCancelled, error) {
+	done, err := g.Cancel(ctx, op)
+	return api.GroupCancelled{
+		Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, InboxItems: done.InboxItems,
+		Tenants: done.Tenants, Warning: done.Warning,
+	}, err
 }
 
-func groupActionEndpoint[Body any](action, summary, description string, act func(context.Context, notifyq.Group, notifyq.Operation) (Body, error)) route.Route {
+type groupAction[Body any] = func(context.Context, notifyq.Group, notifyq.Operation) (Body, error)
+
+func groupActionRoute[Body any](action, summary, description string, act groupAction[Body], problems ...int) route.Route {
 	return route.Route{
 		Op: huma.Operation{
 			OperationID: action + "-group", Method: http.MethodPost, Path: "/groups/{group}/" + action, Summary: summary,
@@ -141,6 +139,7 @@ func groupActionEndpoint[Body any](action, summary, description string, act func
 		Query:     groupQuery(),
 		Body:      reasonOnly(),
 		Successes: route.OK[Body]("The result"),
+		Problems:  problems,
 		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
 			reason, err := decodeReason(c)
 			if err != nil {

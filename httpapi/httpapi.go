@@ -111,7 +111,7 @@ func newAPI(cfg Config) *apiHandler {
 	a.Handler = httpserver.Wrap(cfg.Logger, httpserver.Routes(a.mux))
 	a.huma = humago.New(a.mux, huma.Config{OpenAPI: newDocument()})
 	a.problemSchema = a.schemaOf(reflect.TypeFor[httpserver.Problem]())
-	a.Add(a.endpoints()...)
+	a.Add(a.routes()...)
 	a.documentNotification()
 	a.documentCodes()
 	a.documentCustomPayloads()
@@ -119,21 +119,14 @@ func newAPI(cfg Config) *apiHandler {
 	return a
 }
 
-func (a *apiHandler) endpoints() []route.Route {
-	return slices.Concat([]route.Route{
-		a.scheduleEndpoint(), a.batchEndpoint(), a.storeContentEndpoint(),
-		a.listEndpoint(), a.getEndpoint(), a.attemptsEndpoint(), a.explainEndpoint(), a.searchEndpoint(),
-		a.cancelEndpoint(), a.retryEndpoint(), a.bulkRetryEndpoint(),
-		a.cancelWithBodyEndpoint(), a.bulkCancelEndpoint(), a.sendNowEndpoint(), a.revealEndpoint(), a.eraseEndpoint(),
-		cancelByKeyEndpoint(), listGroupsEndpoint(), groupProgressEndpoint(), pauseGroupEndpoint(), resumeGroupEndpoint(), cancelGroupEndpoint(),
-		a.channelStatesEndpoint(), a.holdsEndpoint(), a.pauseEndpoint(), a.resumeEndpoint(), a.workersEndpoint(),
-		a.setBudgetEndpoint(), a.deleteBudgetEndpoint(),
-		tenantsEndpoint(), auditEndpoint(), a.replayHistoryEndpoint(),
-		a.receiversEndpoint(), a.enableEndpoint(), a.parkedEventsEndpoint(), a.retryEventEndpoint(), a.retryEventsEndpoint(),
-		a.statusEndpoint(), a.usageEndpoint(), a.deliverabilityEndpoint(), a.historyEndpoint(),
-		a.failuresEndpoint(), a.startRedriveEndpoint(), a.redrivesEndpoint(), a.redriveEndpoint(),
-	}, a.backendEndpoints(),
-		a.changeRedriveEndpoints(), a.policyEndpoints(), webhookEndpoints(), a.suppressionEndpoints(), a.limitEndpoints(), a.purgeEndpoints())
+// routes joins the lists that stand beside their handlers.
+func (a *apiHandler) routes() []route.Route {
+	return slices.Concat(
+		a.scheduleRoutes(), a.jobRoutes(), a.operatorRoutes(), groupRoutes(), a.channelRoutes(),
+		a.redriveRoutes(), eventRoutes(), a.statusRoutes(), a.deliverabilityRoutes(), a.replayRoutes(),
+		a.tenantRoutes(), webhookRoutes(), tenantWebhookRoutes(), a.backendRoutes(), policyRoutes(),
+		a.suppressionRoutes(), limitRoutes(), defaultLimitRoutes(), a.purgeRoutes(),
+	)
 }
 
 // withMemory lets serve find the memory budget with httpserver.Memory.

@@ -22,7 +22,7 @@ import (
 
 const policyExample = `{"limits": [{"max": 2, "windowSeconds": 86400}], "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`
 
-func (a *apiHandler) policyEndpoints() []route.Route {
+func policyRoutes() []route.Route {
 	tenant := policyTenant()
 	const path = "/policies/{category}"
 	return []route.Route{{
@@ -90,7 +90,7 @@ func policyTenant() route.Parameter {
 	return route.Text("tenant", "Act as this tenant. Defaults to the key's tenant, if it has one")
 }
 
-// policyChange returns an endpoint that stores a policy.
+// policyChange returns a route that stores a policy.
 func policyChange(op huma.Operation, example string, serve route.Serve) route.Route {
 	op.Tags = []string{tagPolicies}
 	return route.Route{
@@ -99,6 +99,7 @@ func policyChange(op huma.Operation, example string, serve route.Serve) route.Ro
 		Query:     []route.Parameter{policyTenant()},
 		Body:      route.Resource[api.Policy, api.StoredPolicy](example),
 		Successes: route.OK[api.StoredPolicy]("The policy now in effect"),
+		Problems:  []int{http.StatusConflict}, // cap_reached
 		Serve:     serve,
 	}
 }

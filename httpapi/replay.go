@@ -19,8 +19,8 @@ import (
 const exampleEvent = `{"eventId":"019b7ca9-8c88-8000-8000-0123456789ab","jobId":"019b7ca9-8c88-7abc-8000-0123456789ab","status":"SENT",` +
 	`"attemptCount":1,"timestamp":"2026-01-02T03:04:05.678Z"}`
 
-func (a *apiHandler) replayHistoryEndpoint() route.Route {
-	return route.Route{
+func (a *apiHandler) replayRoutes() []route.Route {
+	return []route.Route{{
 		Op: huma.Operation{
 			OperationID: "replay-history", Method: http.MethodPost, Path: "/replay", Summary: "Replay what happened after a backup",
 			Description: "Applies stored events or a vendor's log to a restored database. The request is safe to repeat. " +
@@ -36,7 +36,7 @@ func (a *apiHandler) replayHistoryEndpoint() route.Route {
 		MaxBodyBytes: min(maxCSVBytes, a.cfg.MaxMemoryBytes/16), // parsing multiplies it
 		Successes:    route.OK[api.ReplayedHistory]("What was applied"),
 		Serve:        replayHistory,
-	}
+	}}
 }
 
 func replayHistory(ctx context.Context, c *route.Call) (route.Reply, error) {

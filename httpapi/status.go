@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
-func (a *apiHandler) statusEndpoint() route.Route {
-	return route.Route{
+func (a *apiHandler) statusRoutes() []route.Route {
+	return []route.Route{{
 		Op: huma.Operation{
 			OperationID: "get-status", Method: http.MethodGet, Path: "/status", Summary: "Check the queue's health",
 			Description: "Returns the current problems of the queue, or of the key's tenant. The status code is 200 at every " +
@@ -29,19 +29,31 @@ func (a *apiHandler) statusEndpoint() route.Route {
 			{Name: "lagCriticalSeconds", Doc: "How long a job can be due before it is critical. The default is 600", Schema: &huma.Schema{Type: huma.TypeNumber}},
 		},
 		Successes: route.OK[api.QueueStatus]("The health report"),
-		Serve: func(ctx context.Context, c *route.Call) (_ route.Reply, err error) {
-			var p notifyq.HealthParams
-			if p.LagWarning, err = readLag(c.Query, "lagWarningSeconds"); err != nil {
-				return route.Reply{}, err
-			}
-			if p.LagCritical, err = readLag(c.Query, "lagCriticalSeconds"); err != nil {
-				return route.Reply{}, err
-			}
-			p.Timeout = a.cfg.Timeout
-			h, err := c.Client.Health(ctx, p)
-			return route.Reply{Body: newQueueStatusBody(&h)}, err
+		Serve:     a.getStatus,
+	}, {
+		Op: huma.Operation{
+			OperationID: "list-workers", Method: http.MethodGet, Path: "/workers", Summary: "List workers",
+			Description: "Returns up to 1,000 workers, running workers first. Workers too old to register themselves are not listed.",
+			Tags:        []string{tagWorkers},
 		},
+		Scope:      auth.ScopeRead,
+		AllTenants: true,
+		Successes:  route.OK[api.Workers]("The workers"),
+		Serve:      listWorkers,
+	}}
+}
+
+func (a *apiHandler) getStatus(ctx context.Context, c *route.Call) (_ route.Reply, err error) {
+	var p notifyq.HealthParams
+	if p.LagWarning, err = readLag(c.Query, "lagWarningSeconds"); err != nil {
+		return route.Reply{}, err
 	}
+	if p.LagCritical, err = readLag(c.Query, "lagCriticalSeconds"); err != nil {
+		return route.Reply{}, err
+	}
+	p.Timeout = a.cfg.Timeout
+	h, err := c.Client.Health(ctx, p)
+	return route.Reply{Body: newQueueStatusBody(&h)}, err
 }
 
 func readLag(query url.Values, name string) (time.Duration, error) {
@@ -74,25 +86,13 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 	return body
 }
 
-func (a *apiHandler) workersEndpoint() route.Route {
-	return route.Route{
-		Op: huma.Operation{
-			OperationID: "list-workers", Method: http.MethodGet, Path: "/workers", Summary: "List workers",
-			Description: "Returns up to 1,000 workers, running workers first. Workers too old to register themselves are not listed.",
-			Tags:        []string{tagWorkers},
-		},
-		Scope:      auth.ScopeRead,
-		AllTenants: true,
-		Successes:  route.OK[api.Workers]("The workers"),
-		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
-			known, err := c.Client.Workers(ctx)
-			items := make([]api.Worker, len(known))
-			for i := range known {
-				items[i] = newWorkerBody(&known[i])
-			}
-			return route.Reply{Body: api.Workers{Items: items}}, err
-		},
+func listWorkers(ctx context.Context, c *route.Call) (route.Reply, error) {
+	known, err := c.Client.Workers(ctx)
+	items := make([]api.Worker, len(known))
+	for i := range known {
+		items[i] = newWorkerBody(&known[i])
 	}
+	return route.Reply{Body: api.Workers{Items: items}}, err
 }
 
 func newWorkerBody(w *notifyq.KnownWorker) api.Worker {

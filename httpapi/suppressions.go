@@ -23,7 +23,7 @@ import (
 
 const suppressionExample = `{"channel": "EMAIL", "address": "ann@example.com", "type": "unsubscribe", "category": "marketing"}`
 
-func (a *apiHandler) suppressionEndpoints() []route.Route {
+func (a *apiHandler) suppressionRoutes() []route.Route {
 	tags := []string{tagSuppressions}
 	page := route.OK[api.Suppressions]("A page of suppressions")
 	removed := route.OK[api.RemovedSuppressions]("The number of removed entries")
@@ -59,6 +59,7 @@ func (a *apiHandler) suppressionEndpoints() []route.Route {
 		Scope:     auth.ScopeOperate,
 		Body:      route.JSON[addSuppressionBody](suppressionExample),
 		Successes: route.OK[api.Suppression]("The stored entry"),
+		Problems:  []int{http.StatusConflict}, // cap_reached
 		Serve:     a.addSuppression,
 	}, {
 		Op: huma.Operation{
@@ -79,7 +80,47 @@ func (a *apiHandler) suppressionEndpoints() []route.Route {
 		Successes: removed,
 		Problems:  []int{http.StatusNotFound},
 		Serve:     deleteSuppression,
-	}, a.importSuppressionsEndpoint(), a.exportSuppressionsEndpoint()}
+	}, {
+		Op: huma.Operation{
+			OperationID: "import-suppressions", Method: http.MethodPost, Path: "/suppressions/import", Summary: "Import suppressions from CSV",
+			Description: "Adds the rows of a CSV file of up to 32 MiB. If any row is invalid, nothing is stored. The request is safe to repeat. " +
+				"If some manual entries do not fit into the tenant's cap, all other entries are stored, and the response is cap_reached.",
+			Tags: []string{tagSuppressions},
+		},
+		Scope: auth.ScopeOperate, Transfer: true,
+		Query: []route.Parameter{
+			route.Text("tenant", "Import for this tenant. Defaults to the key's tenant, if it has one"),
+			route.Boolean("allTenants", "Apply rows without a tenant to every tenant"),
+			route.Text("channel", "The channel of rows without one. Defaults to EMAIL for email addresses and SMS for phone numbers"),
+			route.Text("category", "The category of rows without one"),
+			route.Text("type", "The type of rows without a known one: bounce, invalid, complaint, unsubscribe, stop or manual"),
+			route.Text("country", "The ISO 3166 code, such as GB, of phone numbers without a country code"),
+			route.Boolean("dryRun", "Validate the file without storing it"),
+			reasonParameter(),
+		},
+		Body:         &route.Body{File: route.CSV},
+		MaxBodyBytes: min(maxCSVBytes, a.cfg.MaxMemoryBytes/2-1),
+		Successes:    route.OK[api.ImportedSuppressions]("The row counts"),
+		Problems:     []int{http.StatusConflict}, // cap_reached
+		Serve:        a.importSuppressions,
+	}, {
+		Op: huma.Operation{
+			OperationID: "export-suppressions", Method: http.MethodGet, Path: "/suppressions/export", Summary: "Export suppressions as CSV",
+			Description: "Streams the matching entries, newest first. If the export fails midway, the response is aborted.",
+			Tags:        []string{tagSuppressions},
+		},
+		Scope: auth.ScopeRead, Transfer: true,
+		Query: []route.Parameter{
+			route.Text("tenant", "Filter by tenant"),
+			route.Text("channel", "Filter by channel"),
+			route.Text("category", "Filter by category"),
+			route.Text("type", "Filter by type"),
+			route.Time("since", "Only entries created at or after this time"),
+			route.Time("until", "Only entries created before this time"),
+		},
+		Successes: []route.Success{{Status: http.StatusOK, Doc: "The CSV file", File: route.CSV}},
+		Serve:     a.exportSuppressions,
+	}}
 }
 
 func (a *apiHandler) listSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
@@ -194,53 +235,6 @@ func encodeSuppression(s *notifyq.Suppression) api.Suppression {
 		ID: s.ID.String(), Tenant: api.Text(s.Tenant), AllTenants: s.AllTenants, Channel: string(s.Channel), Address: api.Text(s.Address),
 		Category: api.Text(s.Category), Type: string(s.Reason), Provider: api.Text(s.Provider), Code: api.Text(s.Code), JobID: api.OptionalID(s.JobID),
 		CreatedAt: api.At(s.CreatedAt), ExpiresAt: api.At(s.ExpiresAt),
-	}
-}
-
-func (a *apiHandler) importSuppressionsEndpoint() route.Route {
-	return route.Route{
-		Op: huma.Operation{
-			OperationID: "import-suppressions", Method: http.MethodPost, Path: "/suppressions/import", Summary: "Import suppressions from CSV",
-			Description: "Adds the rows of a CSV file of up to 32 MiB. If any row is invalid, nothing is stored. The request is safe to repeat. " +
-				"If some manual entries do not fit into the tenant's cap, all other entries are stored, and the response is cap_reached.",
-			Tags: []string{tagSuppressions},
-		},
-		Scope: auth.ScopeOperate, Transfer: true,
-		Query: []route.Parameter{
-			route.Text("tenant", "Import for this tenant. Defaults to the key's tenant, if it has one"),
-			route.Boolean("allTenants", "Apply rows without a tenant to every tenant"),
-			route.Text("channel", "The channel of rows without one. Defaults to EMAIL for email addresses and SMS for phone numbers"),
-			route.Text("category", "The category of rows without one"),
-			route.Text("type", "The type of rows without a known one: bounce, invalid, complaint, unsubscribe, stop or manual"),
-			route.Text("country", "The ISO 3166 code, such as GB, of phone numbers without a country code"),
-			route.Boolean("dryRun", "Validate the file without storing it"),
-			reasonParameter(),
-		},
-		Body:         &route.Body{File: route.CSV},
-		MaxBodyBytes: min(maxCSVBytes, a.cfg.MaxMemoryBytes/2-1),
-		Successes:    route.OK[api.ImportedSuppressions]("The row counts"),
-		Serve:        a.importSuppressions,
-	}
-}
-
-func (a *apiHandler) exportSuppressionsEndpoint() route.Route {
-	return route.Route{
-		Op: huma.Operation{
-			OperationID: "export-suppressions", Method: http.MethodGet, Path: "/suppressions/export", Summary: "Export suppressions as CSV",
-			Description: "Streams the matching entries, newest first. If the export fails midway, the response is aborted.",
-			Tags:        []string{tagSuppressions},
-		},
-		Scope: auth.ScopeRead, Transfer: true,
-		Query: []route.Parameter{
-			route.Text("tenant", "Filter by tenant"),
-			route.Text("channel", "Filter by channel"),
-			route.Text("category", "Filter by category"),
-			route.Text("type", "Filter by type"),
-			route.Time("since", "Only entries created at or after this time"),
-			route.Time("until", "Only entries created before this time"),
-		},
-		Successes: []route.Success{{Status: http.StatusOK, Doc: "The CSV file", File: route.CSV}},
-		Serve:     a.exportSuppressions,
 	}
 }
 

@@ -23,10 +23,7 @@ import (
 
 const limitsExample = `{"ratePerSecond": 50, "quotas": {"EMAIL": {"daily": 10000}}, "backlog": 100000}`
 
-// cappedOperations can return cap_reached.
-var cappedOperations = []string{"store-content", "set-policy", "update-policy", "pause-group", "start-redrive", "add-suppression", "import-suppressions"}
-
-func (a *apiHandler) limitEndpoints() []route.Route {
+func limitRoutes() []route.Route {
 	op := func(id, method, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id, Method: method, Path: "/tenants/{tenant}/limits", Summary: summary, Description: description, Tags: []string{tagPolicies},
@@ -34,7 +31,7 @@ func (a *apiHandler) limitEndpoints() []route.Route {
 	}
 	current := route.OK[api.StoredLimits]("The tenant's current limits")
 	body := route.Resource[tenantLimitsBody, api.StoredLimits](limitsExample)
-	return append(a.defaultLimitEndpoints(body), []route.Route{{
+	return []route.Route{{
 		Op: huma.Operation{
 			OperationID: "list-limits", Method: http.MethodGet, Path: "/limits", Summary: "List tenant limits", Tags: []string{tagPolicies},
 			Description: "Returns up to 100 tenants that have limits of their own, in name order. A tenant's key sees only its own limits.",
@@ -56,11 +53,11 @@ func (a *apiHandler) limitEndpoints() []route.Route {
 		Op:    op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),
 		Query: []route.Parameter{reasonParameter()},
 		Scope: auth.ScopeOperate, AllTenants: true, Successes: current, Problems: []int{http.StatusConflict}, Serve: deleteLimits,
-	}}...)
+	}}
 }
 
-// defaultLimitEndpoints share their handlers with the limits of a tenant. Their path has no tenant.
-func (a *apiHandler) defaultLimitEndpoints(body *route.Body) []route.Route {
+// defaultLimitRoutes share their handlers with the limits of a tenant. Their path has no tenant.
+func defaultLimitRoutes() []route.Route {
 	one := func(verb, method, summary, description string, serve route.Serve) route.Route {
 		return route.Route{
 			Op: huma.Operation{
@@ -76,8 +73,8 @@ func (a *apiHandler) defaultLimitEndpoints(body *route.Body) []route.Route {
 	update := one("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", changeLimits)
 	remove := one("delete", http.MethodDelete, "Remove the default limits", "Tenants keep their own limits.", deleteLimits)
 	get.Scope = auth.ScopeRead
-	set.Body = body
-	update.Body = body
+	set.Body = route.Resource[tenantLimitsBody, api.StoredLimits](limitsExample)
+	update.Body = set.Body
 	remove.Query = []route.Parameter{reasonParameter()}
 	return []route.Route{get, set, update, remove}
 }
@@ -261,28 +258,6 @@ func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
 	}
 }
 
-func (a *apiHandler) usageEndpoint() route.Route {
-	date := &huma.Schema{Type: huma.TypeString, Format: "date"}
-	return route.Route{
-		Op: huma.Operation{
-			OperationID: "list-usage", Method: http.MethodGet, Path: "/usage", Summary: "List usage",
-			Description: "Returns the number of sent jobs, ordered by day, tenant and channel. Jobs without a tenant are not counted.",
-			Tags:        []string{tagNotifications},
-		},
-		Scope: auth.ScopeRead,
-		Query: []route.Parameter{
-			route.Text("tenant", "Filter by tenant"),
-			route.Text("channel", "Filter by channel"),
-			{Name: "from", Doc: "The first day to include, in UTC", Schema: date},
-			{Name: "to", Doc: "The last day to include, in UTC", Schema: date},
-			route.Integer("limit", "The page size, from 1 to 1,000. The default is 1,000"),
-			route.Text("cursor", "The nextCursor of the previous page"),
-		},
-		Successes: route.OK[api.Usage]("A page of usage"),
-		Serve:     a.usage,
-	}
-}
-
 func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, error) {
 	from, fromErr := readDate(c.Query, "from")
 	to, toErr := readDate(c.Query, "to")
@@ -310,8 +285,26 @@ func readDate(query url.Values, name string) (time.Time, error) {
 	return date, nil
 }
 
-func tenantsEndpoint() route.Route {
-	return route.Route{
+func (a *apiHandler) tenantRoutes() []route.Route {
+	date := &huma.Schema{Type: huma.TypeString, Format: "date"}
+	return []route.Route{{
+		Op: huma.Operation{
+			OperationID: "list-usage", Method: http.MethodGet, Path: "/usage", Summary: "List usage",
+			Description: "Returns the number of sent jobs, ordered by day, tenant and channel. Jobs without a tenant are not counted.",
+			Tags:        []string{tagNotifications},
+		},
+		Scope: auth.ScopeRead,
+		Query: []route.Parameter{
+			route.Text("tenant", "Filter by tenant"),
+			route.Text("channel", "Filter by channel"),
+			{Name: "from", Doc: "The first day to include, in UTC", Schema: date},
+			{Name: "to", Doc: "The last day to include, in UTC", Schema: date},
+			route.Integer("limit", "The page size, from 1 to 1,000. The default is 1,000"),
+			route.Text("cursor", "The nextCursor of the previous page"),
+		},
+		Successes: route.OK[api.Usage]("A page of usage"),
+		Serve:     a.usage,
+	}, {
 		Op: huma.Operation{
 			OperationID: "list-tenants", Method: http.MethodGet, Path: "/tenants", Summary: "List active tenants", Tags: []string{tagPolicies},
 			Description: "Returns the tenants that have a stored job, their own limits or usage this month, in name order. " +
@@ -325,7 +318,7 @@ func tenantsEndpoint() route.Route {
 		},
 		Successes: route.OK[api.Tenants]("A page of tenants"),
 		Serve:     listTenants,
-	}
+	}}
 }
 
 func listTenants(ctx context.Context, c *route.Call) (route.Reply, error) {
@@ -354,7 +347,7 @@ func encodeSent(sent map[notifyq.Channel]int64) map[string]int64 {
 	return encoded
 }
 
-func (a *apiHandler) purgeEndpoints() []route.Route {
+func (a *apiHandler) purgeRoutes() []route.Route {
 	op := func(id, method, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id, Method: method, Path: "/tenants/{tenant}/purge", Summary: summary, Description: description, Tags: []string{tagPolicies},
