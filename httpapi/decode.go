@@ -232,7 +232,10 @@ func timeOf[Text ~string](text Text) time.Time {
 	if text == "" {
 		return time.Time{}
 	}
-	t, _ := parseTime(string(text))
+	t, err := time.Parse(time.RFC3339, string(text)) // much faster than parseTime, and usually enough
+	if err != nil {
+		t, _ = parseTime(string(text))
+	}
 	return t
 }
 

@@ -86,7 +86,12 @@ func Quote(s string) []byte {
 	return append(append(out, s[copied:]...), '"')
 }
 
-func skipSeparators(b []byte) []byte { return bytes.TrimLeft(b, ",: \t\r\n") }
+func skipSeparators(b []byte) []byte {
+	for len(b) > 0 && (b[0] == ',' || b[0] == ':' || isSpace(b[0])) {
+		b = b[1:]
+	}
+	return b
+}
 
 // cutValue splits off the value at the start of b, which is inside an object or array.
 func cutValue(b []byte) (value, rest []byte) {
