@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/users"
 )
 
 // found holds search results.
@@ -40,7 +39,7 @@ func (s *site) find(req *request) error {
 		return err
 	}
 	if cursor == "" {
-		if f.Users, _, err = req.findUsers(nil, users.ListParams{Search: f.Query}); err != nil {
+		if f.Users, _, err = req.findUsers(nil, f.Query, ""); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,7 +16,6 @@ import (
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/person"
-	"github.com/notifyq/notifyq/users"
 )
 
 var (
@@ -30,24 +28,10 @@ var (
 	}
 )
 
-// directory is what users.New leaves in its client. The console uses only the types of package users, so that a program
-// without users does not link their code.
-type directory interface {
-	// LocateUser returns the user whom ref stands for in URLs, in any tenant.
-	LocateUser(ctx context.Context, ref uuid.UUID) (tenant, id string, err error)
-	// ListUsers searches all tenants if tenant is nil.
-	ListUsers(ctx context.Context, tenant *string, p users.ListParams) (users.UserPage, error)
-	ExplainUser(ctx context.Context, tenant, id string, p users.ExplainParams) (users.Profile, error)
-	// RevealUser only writes the audit entry.
-	RevealUser(ctx context.Context, tenant, id string, op notifyq.Operation) error
-	ExportUser(ctx context.Context, tenant, id string, w io.Writer, op notifyq.Operation) error
-	EraseUser(ctx context.Context, tenant, id string, op notifyq.Operation) (notifyq.Erased, error)
-}
-
 // directory returns nil unless this process has users and the viewer may see them.
-func (req *request) directory() (d directory) {
+func (req *request) directory() (d person.Directory) {
 	if req.viewer.MayViewUsers {
-		d, _ = core.Of(req.client).StoredUsers().Directory.(directory)
+		d, _ = core.Of(req.client).StoredUsers().Directory.(person.Directory)
 	}
 	return d
 }
@@ -69,28 +53,28 @@ func (req *request) visibleUser(tenant, id string) string {
 }
 
 // findUsers searches the users that the viewer may see. A tenant narrows the search.
-func (req *request) findUsers(tenant *string, p users.ListParams) (rows []userRow, next string, err error) {
+func (req *request) findUsers(tenant *string, search, cursor string) (rows []userRow, next string, err error) {
 	d, own := req.directory(), req.usersTenant()
 	if d == nil || tenant != nil && own != nil && *tenant != *own {
 		return nil, "", nil
 	}
-	page, err := d.ListUsers(req.ctx(), cmp.Or(tenant, own), p)
-	for _, u := range page.Items {
-		rows = append(rows, userRow{UserSummary: u})
+	found, next, err := d.FindUsers(req.ctx(), cmp.Or(tenant, own), search, cursor)
+	for _, u := range found {
+		rows = append(rows, userRow{User: u})
 	}
-	if isInvalid(err) && p.Cursor == "" { // an invalid term matches nobody
+	if isInvalid(err) && cursor == "" { // an invalid term matches nobody
 		err = nil
 	}
-	return rows, page.NextCursor, err
+	return rows, next, err
 }
 
 // userRow masks a user's personal data, unless it is revealed.
 type userRow struct {
-	users.UserSummary
+	person.User
 	Revealed bool
 }
 
-func (u userRow) URL() string { return "users/" + core.Of(&u.UserSummary).String() }
+func (u userRow) URL() string { return "users/" + u.Ref.String() }
 
 // Key masks the user's addresses and name in an ID or an idempotency key.
 func (u userRow) Key(key string) string {
@@ -106,7 +90,7 @@ func (u userRow) Key(key string) string {
 }
 
 // NoticeKey also masks the jobs' recipients, which can be devices or past addresses.
-func (u userRow) NoticeKey(n users.NoticeRecord) string {
+func (u userRow) NoticeKey(n person.Notice) string {
 	for _, o := range n.Outcomes {
 		if o.Recipient != "" && !u.Revealed {
 			n.Key = mask.Key(n.Key, o.Recipient)
@@ -154,7 +138,7 @@ func listUsers(req *request) (err error) {
 	if page.formData, err = req.formData(); err != nil {
 		return err
 	}
-	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), users.ListParams{Search: page.text("q"), Cursor: page.Get("cursor")})
+	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), page.text("q"), page.Get("cursor"))
 	if err != nil {
 		return err
 	}
@@ -179,7 +163,7 @@ func userOfJob(req *request) error {
 	if err != nil {
 		return err
 	}
-	found, _, err := req.findUsers(&job.Tenant, users.ListParams{Search: job.User})
+	found, _, err := req.findUsers(&job.Tenant, job.User, "")
 	for _, u := range found {
 		if u.ID == job.User {
 			return req.redirect(u.URL())
@@ -191,7 +175,7 @@ func userOfJob(req *request) error {
 // userRequest is a request about one user.
 type userRequest struct {
 	*request
-	users      directory
+	users      person.Directory
 	userTenant string
 	id         string
 }
@@ -218,7 +202,7 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 }
 
 type userPage struct {
-	users.Profile
+	person.Profile
 	userRow
 	Cursor  string
 	reasons map[uuid.UUID]string // of the cancelled jobs
@@ -227,16 +211,14 @@ type userPage struct {
 // Caveat explains "Sent", or returns "" if no outcome has that badge.
 func (p *userPage) Caveat() string {
 	for i := range p.Notices {
-		if slices.ContainsFunc(p.Notices[i].Outcomes, func(o users.Outcome) bool { return o.Code == string(notifyq.CauseSent) }) {
+		if slices.ContainsFunc(p.Notices[i].Outcomes, func(o person.Outcome) bool { return o.Code == string(notifyq.CauseSent) }) {
 			return "“Sent” means that the provider accepted the message. " + diagnose.Unconfirmed
 		}
 	}
 	return ""
 }
 
-func (*userPage) Origin(c users.Choice) string { return person.Origin(c) }
-
-func (*userPage) Job(o users.Outcome) string {
+func (*userPage) Job(o person.Outcome) string {
 	if o.JobID == uuid.Nil {
 		return ""
 	}
@@ -244,7 +226,7 @@ func (*userPage) Job(o users.Outcome) string {
 }
 
 // Badge names an outcome. A report or an inbox item's state replaces "Sent".
-func (p *userPage) Badge(o users.Outcome) badge {
+func (p *userPage) Badge(o person.Outcome) badge {
 	status := notifyq.Status(o.Status)
 	switch {
 	case diagnose.Undelivered(o.Code):
@@ -261,17 +243,17 @@ func (p *userPage) Badge(o users.Outcome) badge {
 
 func (u *userRequest) show(revealed bool) error {
 	cursor := u.r.URL.Query().Get("cursor")
-	p, err := u.users.ExplainUser(diagnose.WithoutCaveat(u.ctx()), u.userTenant, u.id, users.ExplainParams{Cursor: cursor}) // see Caveat
+	p, err := u.users.ExplainUser(diagnose.WithoutCaveat(u.ctx()), u.userTenant, u.id, cursor) // see Caveat
 	if err != nil {
 		return err
 	}
 	page := &userPage{Profile: p, userRow: userRow{p.User, revealed}, Cursor: cursor, reasons: u.cancelReasons(p.Notices)}
-	u.render(http.StatusOK, "user", "User "+userRow{UserSummary: p.User}.Key(u.id), page)
+	u.render(http.StatusOK, "user", "User "+userRow{User: p.User}.Key(u.id), page)
 	return nil
 }
 
 // cancelReasons reads what an outcome does not include. A job that cannot be read is shown as cancelled.
-func (u *userRequest) cancelReasons(notices []users.NoticeRecord) map[uuid.UUID]string {
+func (u *userRequest) cancelReasons(notices []person.Notice) map[uuid.UUID]string {
 	reasons := map[uuid.UUID]string{}
 	for i := range notices {
 		for _, o := range notices[i].Outcomes {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/address"
-	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -48,11 +48,8 @@ type UserSummary struct {
 	Erasing  bool      `json:"erasing" doc:"An erasure has begun, and must be repeated to finish"`
 	Contacts []Contact `json:"contacts" nullable:"false"`
 
-	userRef
+	ref uuid.UUID // stands for the user in the console's URLs
 }
-
-// userRef is the random ID that stands for a user in the console's URLs. core.Of returns it.
-type userRef = core.Hidden[uuid.UUID] //nolint:unused // package core calls its method
 
 // Contact is an address or a device.
 type Contact struct {
@@ -152,9 +149,9 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sql string, args ...any) ([]UserSummary, error) {
 	all, u := []UserSummary{}, UserSummary{Contacts: []Contact{}}
 	var keys columns
-	err := c.query(ctx, q, sql, args, []any{core.Of(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
+	err := c.query(ctx, q, sql, args, []any{&u.ref, &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
 		all = append(all, u)
-		keys.add(u.Tenant, core.Of(&u).String())
+		keys.add(u.Tenant, u.ref.String())
 		return nil
 	})
 	if err != nil || keys == nil {
@@ -177,8 +174,10 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 	})
 }
 
-// directory serves the console and replays. The console declares its interface, and names the tenant in each call.
+// directory serves the console and replays.
 type directory struct{ *Client }
+
+var _ person.Directory = directory{}
 
 const locateSQL = `select u.tenant, u.id from @users u where u.ref = $1::uuid`
 
@@ -192,16 +191,21 @@ func (d directory) LocateUser(ctx context.Context, ref uuid.UUID) (tenant, id st
 	return tenant, id, err
 }
 
-func (d directory) ListUsers(ctx context.Context, tenant *string, p ListParams) (UserPage, error) {
-	if tenant == nil {
-		p.AllTenants = true
-		return d.List(ctx, p)
+func (d directory) FindUsers(ctx context.Context, tenant *string, search, cursor string) (found []person.User, next string, err error) {
+	c := d.Client
+	if tenant != nil {
+		c = c.ForTenant(*tenant)
 	}
-	return d.ForTenant(*tenant).List(ctx, p)
+	page, err := c.List(ctx, ListParams{Search: search, Cursor: cursor, AllTenants: tenant == nil})
+	for i := range page.Items {
+		found = append(found, page.Items[i].forConsole())
+	}
+	return found, page.NextCursor, err
 }
 
-func (d directory) ExplainUser(ctx context.Context, tenant, id string, p ExplainParams) (Profile, error) {
-	return d.ForTenant(tenant).Explain(ctx, id, p)
+func (d directory) ExplainUser(ctx context.Context, tenant, id, cursor string) (person.Profile, error) {
+	p, err := d.ForTenant(tenant).Explain(ctx, id, ExplainParams{Cursor: cursor})
+	return p.forConsole(), err
 }
 
 func (d directory) RevealUser(ctx context.Context, tenant, id string, op notifyq.Operation) error {
@@ -215,4 +219,40 @@ func (d directory) ExportUser(ctx context.Context, tenant, id string, w io.Write
 
 func (d directory) EraseUser(ctx context.Context, tenant, id string, op notifyq.Operation) (notifyq.Erased, error) {
 	return d.ForTenant(tenant).Erase(ctx, id, op)
+}
+
+func (u *UserSummary) forConsole() person.User {
+	shown := person.User{Ref: u.ref, Tenant: u.Tenant, ID: u.ID, Name: u.Name, Locale: u.Locale, TimeZone: u.TimeZone, Erasing: u.Erasing}
+	for _, k := range u.Contacts {
+		shown.Contacts = append(shown.Contacts, person.Contact{
+			Channel: k.Channel, Address: k.Address, Device: k.Device, Dead: k.Dead, RegisteredAt: k.RegisteredAt,
+		})
+	}
+	return shown
+}
+
+func (p *Profile) forConsole() person.Profile {
+	shown := person.Profile{User: p.User.forConsole(), NextCursor: p.NextCursor}
+	for _, c := range p.Preferences {
+		shown.Preferences = append(shown.Preferences, person.Choice{
+			Category: c.Category, Channel: c.Channel, Enabled: c.Enabled, ChangedAt: c.ChangedAt,
+			Origin: person.Origin(c.Source, c.WholeCategory, c.WholeChannel),
+		})
+	}
+	for _, b := range p.Blocks {
+		shown.Blocks = append(shown.Blocks, person.Block{
+			Channel: b.Channel, Address: b.Address, Category: b.Category, Reason: b.Reason, AllTenants: b.AllTenants,
+			CreatedAt: b.CreatedAt, ExpiresAt: b.ExpiresAt,
+		})
+	}
+	for _, n := range p.Notices {
+		notice := person.Notice{Key: n.Key, Category: n.Category, At: n.At, RetractedAt: n.RetractedAt}
+		for _, o := range n.Outcomes {
+			notice.Outcomes = append(notice.Outcomes, person.Outcome{
+				Channel: o.Channel, Status: o.Status, Code: o.Code, Text: o.Text, Recipient: o.Recipient, JobID: o.JobID, Fallback: o.Fallback,
+			})
+		}
+		shown.Notices = append(shown.Notices, notice)
+	}
+	return shown
 }

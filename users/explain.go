@@ -16,7 +16,6 @@ import (
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/diagnose"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
@@ -150,7 +149,7 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profi
 			return err
 		}
 		if p.Cursor == "" {
-			later, err := c.ids(ctx, q, upcomingNoticeSQL, *core.Of(&profile.User), noticeID(time.Now()), p.Limit/3)
+			later, err := c.ids(ctx, q, upcomingNoticeSQL, profile.User.ref, noticeID(time.Now()), p.Limit/3)
 			if err != nil {
 				return err
 			}
@@ -186,7 +185,7 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 
 // readConsent sets the preferences of p.User, and the blocks of the contacts that it lists.
 func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) error {
-	ref := *core.Of(&p.User)
+	ref := p.User.ref
 	list, contacts, err := c.listPreferences(ctx, q, ref, subject{})
 	if err != nil {
 		return err
@@ -301,14 +300,14 @@ func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, 
 }
 
 func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummary, before uuid.UUID, limit int) (all []*history, err error) {
-	if err := c.showDue(ctx, q, *core.Of(u)); err != nil {
+	if err := c.showDue(ctx, q, u.ref); err != nil {
 		return nil, err
 	}
 	var row history
 	var at, retracted pgtype.Timestamptz
 	var channels string
 	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.obsolete, &row.jobs}
-	err = c.query(ctx, q, historySQL, []any{*core.Of(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
+	err = c.query(ctx, q, historySQL, []any{u.ref, before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
 		h := row
 		h.Key, _, _ = strings.Cut(h.Key, unreachedSuffix)
 		h.At = at.Time.UTC()

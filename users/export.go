@@ -15,7 +15,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/address"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -56,7 +55,7 @@ func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Ope
 		if u, err = c.readSummary(ctx, q, id, true); err != nil {
 			return err
 		}
-		return c.core.Store.AuditUser(ctx, q, action, c.tenant, *core.Of(&u), store.By(op))
+		return c.core.Store.AuditUser(ctx, q, action, c.tenant, u.ref, store.By(op))
 	})
 	return u, err
 }
@@ -87,7 +86,7 @@ func (e *export) add(element json.Marshaler) error {
 
 func (e *export) writeUser(ctx context.Context) error {
 	c := e.c
-	ref := *core.Of(&e.User)
+	ref := e.User.ref
 	stored := []Choice{}
 	shared := []string{}
 	err := c.read(ctx, "export user", func(q store.Querier) error {
@@ -144,7 +143,7 @@ func (e *export) writeNotices(ctx context.Context) error {
 		var page []json.RawMessage // a slow reader must not keep a statement open
 		err := e.c.read(ctx, "export user", func(q store.Querier) error {
 			var text string
-			return e.c.query(ctx, q, exportNoticesSQL, []any{*core.Of(&e.User), id, batch}, []any{&id, &text}, func() error {
+			return e.c.query(ctx, q, exportNoticesSQL, []any{e.User.ref, id, batch}, []any{&id, &text}, func() error {
 				page = append(page, json.RawMessage(text))
 				return nil
 			})

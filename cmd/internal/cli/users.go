@@ -288,7 +288,7 @@ func (s *session) userFacts(p *users.Profile) []string {
 		facts = append(facts, string(k.Channel), k.Address)
 	}
 	for _, c := range p.Preferences {
-		text := c.Category + " by " + string(c.Channel) + ". " + person.Origin(c)
+		text := c.Category + " by " + string(c.Channel) + ". " + person.Origin(c.Source, c.WholeCategory, c.WholeChannel)
 		if !c.ChangedAt.IsZero() {
 			text += ", " + s.clock(c.ChangedAt)
 		}

@@ -73,7 +73,7 @@ type Methods[Policy any] interface {
 
 // Users is what package users adds to a client.
 type Users struct {
-	// Directory also implements the interface directory of package console.
+	// Directory is also a person.Directory, for the console.
 	Directory Restorer
 	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
 	Templates    *sample.Source
