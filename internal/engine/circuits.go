@@ -11,7 +11,7 @@ import (
 
 // breakerUpdate is the breaker's assessment of a call, with the circuits that changed and the waiting jobs to release.
 type breakerUpdate struct {
-	breaker.Verdict
+	breaker.Consequence
 	events  []breaker.Event
 	surplus []*Job
 }
@@ -40,7 +40,7 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerU
 		if j.RefusedFor != 0 {
 			f.RefusedAt = j.claimedAt.Add(-j.RefusedFor)
 		}
-		v.Verdict = j.provider.breaker.Failed(&call, f)
+		v.Consequence = j.provider.breaker.Failed(&call, f)
 	}
 	v.events = ch.circuitEvents(j.provider)
 	v.surplus = cj.recheckLocked(ch, now)
@@ -69,11 +69,11 @@ func (r *Result) cause() breaker.Cause {
 	return breaker.Failing
 }
 
-func (e *Engine) observeCall(j *Job, r *Result, now time.Time) breaker.Verdict {
+func (e *Engine) observeCall(j *Job, r *Result, now time.Time) breaker.Consequence {
 	v := e.jobs.observeCall(j, r, now)
 	e.logCircuitEvents(j.channel, j.provider, v.events)
 	e.releaseSurplus(v.surplus)
-	return v.Verdict
+	return v.Consequence
 }
 
 // circuitEvents returns the changes of p's circuits. They decide whether the other providers can fail over to p.

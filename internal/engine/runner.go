@@ -143,7 +143,7 @@ func (e *Engine) runBatch(jobs []*Job) {
 // concludeBatch is like conclude. The breaker counts calls, so it sees a run of equal results only once.
 func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 	var observed Result
-	var v breaker.Verdict
+	var v breaker.Consequence
 	for i, j := range jobs {
 		if !j.tryConclude() {
 			e.jobs.callReturned(j)
@@ -166,7 +166,7 @@ func (e *Engine) decide(j *Job, r Result) {
 	e.record(e.outcomeOf(j, r, e.observeCall(j, &r, now), now))
 }
 
-func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Verdict, now time.Time) outcome {
+func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Time) outcome {
 	if j.Sensitive {
 		r.withholdTexts(j.Warning)
 	}

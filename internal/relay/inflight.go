@@ -22,7 +22,7 @@ type Event struct {
 	startedAt time.Time
 	backlog   bool // its claim reached the limit, so more events may be waiting
 
-	settled      atomic.Bool
+	concluded    atomic.Bool
 	slotReturned atomic.Bool
 	abandoned    atomic.Bool // the watchdog abandoned its send
 
@@ -42,9 +42,9 @@ func (e *Event) untried() bool { return e.Failures == 0 }
 // isNew reports whether the event has not been released, deferred or retried.
 func (e *Event) isNew() bool { return !e.Due.At.After(e.CreatedAt) }
 
-// settle is true for the first caller only, which decides the outcome: the sender, the watchdog that abandons the send, or
+// tryConclude is true for the first caller only, which decides the outcome: the sender, the watchdog that abandons the send, or
 // the drain.
-func (e *Event) settle() bool { return e.settled.CompareAndSwap(false, true) }
+func (e *Event) tryConclude() bool { return e.concluded.CompareAndSwap(false, true) }
 
 // maxBodyBytes bounds the total size of bodies in memory. A claim's last event may exceed it.
 const maxBodyBytes = 64 << 20

@@ -196,7 +196,7 @@ func (r *Relay) awaitSends(deadline time.Time) (stuck int) {
 	case <-timer.C:
 	}
 	for _, e := range r.inFlight.withoutOutcome() {
-		if e.settle() {
+		if e.tryConclude() {
 			stuck++
 			r.returnEndpointSlot(e)
 			r.record(release(e, 0, "shutdown"))

@@ -114,11 +114,11 @@ func (r *Relay) attempt(e *Event) Result {
 	return r.cfg.Publish(ctx, e)
 }
 
-// conclude turns a result into an outcome. If the watchdog or the drain has already settled the event, the result is
+// conclude turns a result into an outcome. If the watchdog or the drain has already concluded the event, the result is
 // ignored, and even an acknowledged event is sent again with the same ID.
 func (r *Relay) conclude(e *Event, result Result) {
 	r.returnEndpointSlot(e)
-	if e.settle() {
+	if e.tryConclude() {
 		r.decide(e, result)
 		return
 	}
@@ -131,7 +131,7 @@ func (r *Relay) conclude(e *Event, result Result) {
 func (r *Relay) abandon(e *Event, now time.Time) {
 	e.abandoned.Store(true)
 	r.inFlight.countAbandoned(1)
-	if !e.settle() { // it has just returned
+	if !e.tryConclude() { // it has just returned
 		r.inFlight.countAbandoned(-1)
 		return
 	}
@@ -143,7 +143,7 @@ func (r *Relay) abandon(e *Event, now time.Time) {
 // maxRetryAfter caps the delay that a receiver can request.
 const maxRetryAfter = 24 * time.Hour
 
-// decide turns the result of a settled event into its outcome.
+// decide turns the result of a concluded event into its outcome.
 func (r *Relay) decide(e *Event, result Result) {
 	ep := r.inFlight.endpointOf(e)
 	if result.Class == Unavailable {
@@ -229,7 +229,7 @@ func release(e *Event, delay time.Duration, why string) outcome {
 
 // endUnsent ends the claim of an unsent event, unless the drain already did.
 func (r *Relay) endUnsent(e *Event, o outcome) {
-	if e.settle() {
+	if e.tryConclude() {
 		r.record(o)
 	}
 }

@@ -37,8 +37,8 @@ type Failure struct {
 // account reports whether the failure by its nature concerns more than one destination.
 func (f *Failure) account() bool { return f.Cause == Misconfigured || f.Cause == Unavailable }
 
-// Verdict is what a failure means for its job.
-type Verdict struct {
+// Consequence is what a failure means for its job.
+type Consequence struct {
 	CircuitOpen bool // the job is in an open circuit
 	Outage      bool // and it covers the tenant, or nothing has succeeded since it opened
 	Blamed      bool // an account error is the job's own fault
@@ -135,7 +135,7 @@ func (b *Breaker) close(s *scopeState, c *Call) {
 }
 
 // Failed records a failed call. Permanent errors are not reported: they say nothing about other jobs.
-func (b *Breaker) Failed(c *Call, f Failure) (v Verdict) {
+func (b *Breaker) Failed(c *Call, f Failure) (v Consequence) {
 	held := b.openCircuit(c.Traits, low)
 	if f.Cause == Misconfigured {
 		v.Blamed = b.successes.blame(c, &f) && (held == nil || held.Kind < store.ScopeTenant)

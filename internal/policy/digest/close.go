@@ -41,7 +41,7 @@ func (c Check) closeWindows(ctx context.Context, now time.Time, batch []*window)
 	switch {
 	case err == nil:
 		for _, w := range open {
-			w.settle()
+			w.decideItems()
 		}
 	case len(batch) == 1:
 		batch[0].delay()
@@ -49,7 +49,7 @@ func (c Check) closeWindows(ctx context.Context, now time.Time, batch []*window)
 	return err
 }
 
-// checkZones settles the windows of a batch, except those whose digests may be sent in a time zone that was not known yet.
+// checkZones decides the items in the windows of a batch, except those whose digests may be sent in a time zone that was not known yet.
 // This needs a connection of its own, so it cannot be part of the transaction.
 func (c Check) checkZones(ctx context.Context, now time.Time, batch []*window) (again []*window, err error) {
 	for _, w := range batch {
@@ -62,14 +62,14 @@ func (c Check) checkZones(ctx context.Context, now time.Time, batch []*window) (
 				continue
 			}
 		}
-		w.settle()
+		w.decideItems()
 	}
 	return again, nil
 }
 
-// settle gives the claimed items their verdicts after a commit.
-func (w *window) settle() {
-	w.settled = !w.skipped
+// decideItems gives the claimed items their verdicts after a commit.
+func (w *window) decideItems() {
+	w.decided = !w.skipped
 	if w.skipped {
 		return
 	}

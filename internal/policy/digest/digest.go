@@ -50,7 +50,7 @@ type window struct {
 	store.DigestBucket
 	jobs    []*presend.Job
 	quota   *ratelimit.Quota
-	settled bool     // its items have their final verdicts
+	decided bool     // its items have their final verdicts
 	zones   []string // the time zones that are known to be outside quiet hours
 
 	closing // of the latest transaction
@@ -112,7 +112,7 @@ func (c Check) nextBatch(open []*window) (batch, rest []*window) {
 // delayed, so it is not in the next batch.
 func (c Check) closeSeparately(ctx context.Context, now time.Time, batch []*window) error {
 	for _, w := range batch {
-		if w.settled {
+		if w.decided {
 			continue
 		}
 		if err := c.closeWindows(ctx, now, []*window{w}); err != nil {
