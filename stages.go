@@ -64,13 +64,13 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 	switch {
 	case err == nil:
 		return n.Payload, nil
-	case !content.IsTemplate(n.Payload):
+	case !content.IsTemplate(n.Payload), core.Of(&c.cfg).AcceptsRecipient != nil: // notifyq-api's validators name its own setting
 		return nil, asInvalid("Payload", err)
-	case core.Of(&c.cfg).AcceptsRecipient != nil || store.EntryFor(c.providerChecks, n.Channel, n.User):
+	case store.EntryFor(c.providerChecks, n.Channel, n.User):
 		return nil, invalid("Payload", noTemplates) // a provider would blame a member that rendering adds
 	}
 	broken := asInvalid("Payload", err) // the application's validator may render the payload itself
-	return nil, invalid(broken.Field, broken.Rule+" (the payload "+noTemplates+")")
+	return nil, invalid("Payload", noTemplates+" (its validator says: "+broken.Field+" "+broken.Rule+")")
 }
 
 // resolveTargets runs the stages after the claim.

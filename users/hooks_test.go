@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -152,6 +153,35 @@ func TestValidatorsSeeRenderedPayloadsInAnyOrder(t *testing.T) {
 		require.ErrorContains(t, schedule(`{}`, steps...), "cannot be rendered")
 	}
 	require.ErrorContains(t, schedule(`{"text":"new"}`, validators), "call templates.Set.Attach")
+}
+
+func TestAClientWithoutTemplatesBlamesTheWholePayload(t *testing.T) {
+	t.Parallel()
+	db := dbtest.New(t)
+	payload, err := templates.Payload("news", "", json.RawMessage(`{}`))
+	require.NoError(t, err)
+	refusal := func(cfg notifyq.ClientConfig, check func(json.RawMessage) error) *notifyq.InvalidError {
+		cfg.Schema = db.Schema
+		cfg.Payloads = map[notifyq.Channel]func(json.RawMessage) error{email: check}
+		queue, err := notifyq.NewClient(db.Pool, cfg)
+		require.NoError(t, err)
+		_, err = queue.Schedule(t.Context(), notifyq.Notification{IdempotencyKey: "k", Channel: email, Recipient: "ann@example.com", Payload: payload})
+		var broken *notifyq.InvalidError
+		require.ErrorAs(t, err, &broken)
+		return broken
+	}
+
+	var server notifyq.ClientConfig
+	core.Of(&server).AcceptsRecipient = func(_, _, _ string) bool { return true }
+	noDirectory := &notifyq.InvalidError{Field: "Payload", Rule: "names a template, but the API has no TEMPLATES_DIR"}
+	assert.Equal(t, noDirectory, refusal(server, func(json.RawMessage) error { return noDirectory }))
+
+	broken := refusal(notifyq.ClientConfig{}, func(json.RawMessage) error {
+		return &notifyq.InvalidError{Field: "Payload.subject", Rule: "is required"}
+	})
+	assert.Equal(t, "Payload", broken.Field)
+	assert.Contains(t, broken.Rule, "call templates.Set.Attach")
+	assert.Contains(t, broken.Rule, "Payload.subject is required")
 }
 
 func TestOptInAppliesAfterAnUnknownUser(t *testing.T) {
