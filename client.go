@@ -136,6 +136,7 @@ type Client struct {
 	registrations *atomic.Int32 // running calls of Register
 	// providerChecks is true for the entries of cfg.Payloads that only call the checks of providers.
 	providerChecks map[Channel]bool
+	ownValidators  bool // cfg.Validate or cfg.ValidateSender may run the application's code
 
 	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
 	warnedOfList      *atomic.Bool // see RecordReports
@@ -212,6 +213,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
 	c.providerChecks = cfg.findProviderChecks()
+	c.ownValidators = !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil
 	c.unusedConversions = new(sync.Map)
 	c.warnedOfList = new(atomic.Bool)
 	c.itemChecks = new(itemChecks)

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -344,23 +342,17 @@ func (c *Client) hasOnlyProviderChecks(n *Notification) bool {
 	if accepts := core.Of(&c.cfg).AcceptsRecipient; accepts != nil {
 		return accepts(n.Tenant, string(n.Channel), n.Recipient)
 	}
-	if c.cfg.Validate != nil || c.cfg.ValidateSender != nil {
+	if c.ownValidators {
 		return false
 	}
 	return store.EntryFor(c.cfg.Payloads, n.Channel, n.User) == nil || store.EntryFor(c.providerChecks, n.Channel, n.User)
 }
 
-// findProviderChecks computes Client.providerChecks. Programs pass a function such as smtp.Check, which the root package cannot
-// import. Only its name identifies it.
+// findProviderChecks computes Client.providerChecks.
 func (cfg *ClientConfig) findProviderChecks() map[Channel]bool {
-	const providers = "github.com/notifyq/notifyq/providers/"
 	found := make(map[Channel]bool, len(cfg.Payloads))
 	for channel, check := range cfg.Payloads {
-		name := runtime.FuncForPC(reflect.ValueOf(check).Pointer()).Name()
-		found[channel] = strings.HasPrefix(name, providers) && strings.HasSuffix(name, ".Check")
-	}
-	for _, channel := range core.Of(cfg).ProviderChecks {
-		found[Channel(channel)] = true
+		found[channel] = core.IsProviderCheck(check)
 	}
 	return found
 }

@@ -132,14 +132,14 @@ func (s *Set) setStandIns(cfg *notifyq.ClientConfig) {
 	payloads, validate := cfg.Payloads, cfg.Validate
 	cfg.Payloads = maps.Clone(payloads)
 	for channel, check := range payloads {
-		cfg.Payloads[channel] = core.Replace(standIns, check, func(payload json.RawMessage) error {
+		cfg.Payloads[channel] = replaceValidator(standIns, check, func(payload json.RawMessage) error {
 			if check == nil || content.IsTemplate(payload) { // rendering needs the whole notification
 				return nil
 			}
 			return check(payload)
 		})
 	}
-	cfg.Validate = core.Replace(standIns, validate, func(n notifyq.Notification) (err error) {
+	cfg.Validate = replaceValidator(standIns, validate, func(n notifyq.Notification) (err error) {
 		if content.IsTemplate(n.Payload) {
 			if n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User)); err != nil {
 				return err
@@ -150,6 +150,14 @@ func (s *Set) setStandIns(cfg *notifyq.ClientConfig) {
 		}
 		return validate(n)
 	})
+}
+
+// replaceValidator returns the stand-in for original. It counts as a provider's check if original does.
+func replaceValidator[T any](standIns *core.StandIns, original, wrapper func(T) error) func(T) error {
+	if core.IsProviderCheck(original) {
+		wrapper = core.ProviderCheck(wrapper)
+	}
+	return core.Replace(standIns, original, wrapper)
 }
 
 // renderValid returns a payload that check accepts. A lenient job is refused only if it is also invalid with another name and in the

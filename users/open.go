@@ -114,7 +114,6 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 
 func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, error) {
 	cfg := s.Client
-	stages := core.Of(&cfg)
 	var badPayloads, badRecipients error
 	cfg.Payloads, badPayloads = forSubchannels("Client.Payloads", cfg.Payloads, channels)
 	cfg.Recipients, badRecipients = forSubchannels("Client.Recipients", cfg.Recipients, channels)
@@ -124,8 +123,7 @@ func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, 
 		}
 		cfg.Payloads[channel] = s.Remote[channel]
 		if s.Remote[channel] == nil {
-			cfg.Payloads[channel] = validatorOf(s.Worker.Providers[channel])
-			stages.ProviderChecks = append(stages.ProviderChecks, string(channel))
+			cfg.Payloads[channel] = core.ProviderCheck(validatorOf(s.Worker.Providers[channel]))
 		}
 	}
 	if s.Config.Templates != nil {

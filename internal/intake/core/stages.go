@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"reflect"
+	"runtime"
 	"slices"
+	"strings"
 
 	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/store"
@@ -17,13 +19,30 @@ type ClientStages[Notification any] struct {
 	Render    func(n Notification, check func(json.RawMessage) error) (json.RawMessage, error)
 	Templates *sample.Source
 
-	// ProviderChecks lists channels whose entry in Payloads only calls the checks of providers.
-	ProviderChecks []string
 	// AcceptsRecipient is set if all validators only call the checks of providers. It reports whether they accept a recipient
 	// with any valid payload.
 	AcceptsRecipient func(tenant, channel, recipient string) bool
 
 	StandIns StandIns
+}
+
+// ProviderCheck marks a validator that only calls the checks of providers, so that it need not see every job of a notice. The
+// mark is part of the function, because programs may copy it into another configuration.
+//
+//go:noinline
+func ProviderCheck[T any](check func(T) error) func(T) error {
+	return func(v T) error { return check(v) } // IsProviderCheck recognizes this code, which inlining would duplicate
+}
+
+// IsProviderCheck reports whether check is nil, a result of [ProviderCheck], or a function such as smtp.Check. This package cannot
+// import the latter, so only its name identifies it. Call it while a client is configured, and not for each job.
+func IsProviderCheck[T any](check func(T) error) bool {
+	code := reflect.ValueOf(check).Pointer()
+	if check == nil || code == reflect.ValueOf(ProviderCheck(check)).Pointer() {
+		return true
+	}
+	name := runtime.FuncForPC(code).Name()
+	return strings.HasPrefix(name, "github.com/notifyq/notifyq/providers/") && strings.HasSuffix(name, ".Check")
 }
 
 // WorkerStages is what this module's other packages add to a notifyq.WorkerConfig.
