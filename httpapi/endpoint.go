@@ -72,6 +72,7 @@ func (a *apiHandler) add(e route.Route) {
 func (a *apiHandler) newCall(e *route.Route, r *http.Request) *route.Call {
 	c := &route.Call{Request: r}
 	c.Limit = func() (int, error) { return readLimit(c.Query) }
+	c.Bool = func(name string) (bool, error) { return readBool(c.Query, name) }
 	c.Decode = func(into any, channels ...notifyq.Channel) error {
 		if reflect.TypeOf(into).Elem() != e.Body.Type {
 			panic("httpapi: " + e.Op.OperationID + " decodes another type than it declares")

@@ -31,8 +31,8 @@ func groupQuery() []route.Parameter {
 // selectedGroup returns the group that the path and groupQuery select.
 func selectedGroup(c *route.Call) (notifyq.Group, error) {
 	g := c.Client.Group(c.Request.PathValue("group"))
-	var all bool
-	switch err := readBoolParameter(c.Query, "allTenants", &all); {
+	all, err := c.Bool("allTenants")
+	switch {
 	case err != nil:
 		return g, err
 	case all && !c.AllTenants:

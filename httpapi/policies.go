@@ -166,8 +166,8 @@ func ignoredNulls(body []byte, p *api.StoredPolicy) string {
 }
 
 func dryRunPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
-	var update bool
-	if err := readBoolParameter(c.Query, "update", &update); err != nil {
+	update, err := c.Bool("update")
+	if err != nil {
 		return route.Reply{}, err
 	}
 	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), _ string) (route.Reply, error) {

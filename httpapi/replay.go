@@ -40,8 +40,8 @@ func (a *apiHandler) replayRoutes() []route.Route {
 }
 
 func replayHistory(ctx context.Context, c *route.Call) (route.Reply, error) {
-	var vendorLog bool
-	if err := readBoolParameter(c.Query, "vendorLog", &vendorLog); err != nil {
+	vendorLog, err := c.Bool("vendorLog")
+	if err != nil {
 		return route.Reply{}, err
 	}
 	p := notifyq.ReplayParams{Events: bytes.NewReader(c.Body), Operation: c.Operation(c.Query.Get("reason"))}

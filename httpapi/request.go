@@ -190,3 +190,11 @@ func mountPrefix(r *http.Request) string {
 	}
 	return prefix
 }
+
+func readBool(query url.Values, name string) (bool, error) {
+	value := query.Get(name)
+	if query.Has(name) && value != "true" && value != "false" {
+		return false, invalidRequest(name, "must be true or false")
+	}
+	return value == "true", nil
+}

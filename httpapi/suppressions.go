@@ -244,7 +244,10 @@ func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (rou
 		Country: c.Query.Get("country"), Operation: c.Operation(c.Query.Get("reason")),
 	}
 	err := readSuppressionType(c.Query, &o.Reason)
-	if err := cmp.Or(err, readBoolParameter(c.Query, "allTenants", &o.AllTenants), readBoolParameter(c.Query, "dryRun", &o.DryRun)); err != nil {
+	var allTenantsErr, dryRunErr error
+	o.AllTenants, allTenantsErr = c.Bool("allTenants")
+	o.DryRun, dryRunErr = c.Bool("dryRun")
+	if err := cmp.Or(err, allTenantsErr, dryRunErr); err != nil {
 		return route.Reply{}, err
 	}
 	if o.Channel != "" && !a.serves(o.Channel) {
@@ -276,13 +279,6 @@ func (a *apiHandler) exportSuppressions(ctx context.Context, c *route.Call) (rou
 func readSuppressionType(query url.Values, into *notifyq.SuppressionReason) error {
 	if *into = normalize(query.Get("type"), suppressionTypes); query.Has("type") && !slices.Contains(suppressionTypes, *into) {
 		return invalidRequest("type", "must be bounce, invalid, complaint, unsubscribe, stop or manual")
-	}
-	return nil
-}
-
-func readBoolParameter(query url.Values, name string, into *bool) error {
-	if *into = query.Get(name) == "true"; query.Has(name) && !*into && query.Get(name) != "false" {
-		return invalidRequest(name, "must be true or false")
 	}
 	return nil
 }

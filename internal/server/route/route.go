@@ -106,7 +106,7 @@ func Integer(name, doc string) Parameter {
 	return Parameter{name, doc, &huma.Schema{Type: huma.TypeInteger}}
 }
 
-// Boolean returns a parameter that is true or false.
+// Boolean returns a parameter that is true or false. Call.Bool reads it.
 func Boolean(name, doc string) Parameter {
 	return Parameter{name, doc, &huma.Schema{Type: huma.TypeBoolean}}
 }
@@ -187,6 +187,8 @@ type Call struct {
 	Decode func(into any, channels ...notifyq.Channel) error
 	// Limit returns the parameter limit, which must be from 1 to 1,000, or 0 if it is absent.
 	Limit func() (int, error)
+	// Bool returns a parameter from [Boolean], or false if it is absent.
+	Bool func(name string) (bool, error)
 
 	// Tenant is the one that the caller is restricted to. The default tenant is empty.
 	Tenant string
