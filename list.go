@@ -195,7 +195,7 @@ func (p *ListParams) checkDelivery() error {
 	if p.Category == "" {
 		return nil
 	}
-	return checkChannel("Category", Channel(p.Category))
+	return checkCategory("Category", p.Category)
 }
 
 func period(sinceField, untilField string, since, until time.Time) (store.Period, error) {

@@ -471,7 +471,7 @@ func (ps Policies) key(name string) (store.PolicyKey, error) {
 	if ps.c.tenant != nil {
 		key = category.Key(*ps.c.tenant, name)
 	}
-	return key, cmp.Or(ps.c.broken, checkChannel("Category", Channel(name)))
+	return key, cmp.Or(ps.c.broken, checkCategory("Category", name))
 }
 
 // Get returns the named category's default policy or, for a tenant-scoped client, the policy in effect for that tenant. It
@@ -524,7 +524,7 @@ var policyCursor = cursorFormat[store.PolicyKey]{
 	},
 	unmarshal: func(b []byte) (k store.PolicyKey, ok bool) {
 		k.Category, k.Tenant, k.Override = strings.Cut(string(b), " ")
-		return k, cmp.Or(checkChannel("", Channel(k.Category)), checkText("", k.Tenant, MaxTenantBytes)) == nil
+		return k, cmp.Or(checkCategory("", k.Category), checkText("", k.Tenant, MaxTenantBytes)) == nil
 	},
 }
 

@@ -206,7 +206,7 @@ func (n *Notification) options() (store.Options, error) {
 		}
 	}
 	if n.Category != "" {
-		if err := checkChannel("Category", Channel(n.Category)); err != nil {
+		if err := checkCategory("Category", n.Category); err != nil {
 			return o, err
 		}
 	}
@@ -475,6 +475,9 @@ func checkName(field, value string, maxBytes int) error {
 func checkChannel(field string, c Channel) error {
 	return invalidIf(field, textrule.Channel(string(c)))
 }
+
+// checkCategory validates a category's name, which has the rules of a channel's.
+func checkCategory(field, name string) error { return invalidIf(field, textrule.Channel(name)) }
 
 // invalidIf returns nil if no rule is broken.
 func invalidIf(field, brokenRule string) error {

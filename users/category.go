@@ -80,7 +80,7 @@ func (cat *Category) channelNames() (all []notifyq.Channel) {
 }
 
 func (c *Client) checkCategory(name string, cat *Category) error {
-	if err := cmp.Or(checkChannel("Name", name), checkText("Title", cat.Title, 255)); err != nil {
+	if err := cmp.Or(checkCategoryName("Name", name), checkText("Title", cat.Title, 255)); err != nil {
 		return err
 	}
 	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
@@ -201,7 +201,7 @@ func (c *Client) checkUnscoped() error {
 // DeleteCategory removes a category for all tenants, or returns [notifyq.ErrNotFound]. It leaves the preference page, and new
 // notices are refused. Its policy, inbox items and users' choices stay. Waiting jobs are still sent, even if their item is read.
 func (c *Client) DeleteCategory(ctx context.Context, name string) error {
-	if err := cmp.Or(c.checkUnscoped(), checkChannel("Name", name)); err != nil {
+	if err := cmp.Or(c.checkUnscoped(), checkCategoryName("Name", name)); err != nil {
 		return err
 	}
 	return c.write(ctx, "delete category", func(q store.Querier) error {

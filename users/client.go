@@ -286,8 +286,10 @@ func checkName(field, value string, maxBytes int) error {
 	return invalidIf(field, textrule.Name(value, maxBytes))
 }
 
-// checkChannel validates the name of a channel or category.
 func checkChannel(field, name string) error { return invalidIf(field, textrule.Channel(name)) }
+
+// checkCategoryName applies the rules of a channel's name.
+func checkCategoryName(field, name string) error { return checkChannel(field, name) }
 
 // invalidIf returns nil if no rule is broken.
 func invalidIf(field, brokenRule string) error {

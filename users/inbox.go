@@ -172,7 +172,7 @@ func (c *Client) newFilter(key, group, category string) (filter, error) {
 	case group != "":
 		return filter{listGroupSQL, findGroupSQL, []any{c.tenant, group}}, checkName("Group", group, maxGroupBytes)
 	case category != "":
-		return filter{listCategorySQL, findCategorySQL, []any{c.tenant, category}}, checkChannel("Category", category)
+		return filter{listCategorySQL, findCategorySQL, []any{c.tenant, category}}, checkCategoryName("Category", category)
 	}
 	return filter{listSQL: inboxSQL}, nil
 }

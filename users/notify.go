@@ -162,7 +162,7 @@ func (c *Client) checkNotice(n *Notice) error {
 		n.Data = json.RawMessage(`{}`)
 	}
 	_, badName := templates.Payload(n.Template, "", nil)
-	err := cmp.Or(checkName("Key", n.Key, maxKeyBytes), checkChannel("Category", n.Category), renamed("Template", badName),
+	err := cmp.Or(checkName("Key", n.Key, maxKeyBytes), checkCategoryName("Category", n.Category), renamed("Template", badName),
 		checkText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkTimes())
 	if n.Group != "" {
 		err = cmp.Or(err, checkName("Group", n.Group, maxGroupBytes))
