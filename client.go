@@ -174,7 +174,6 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
 	}
-	cfg.removeStandIns()
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts)
 	cfg.OnAmbiguous = cmp.Or(cfg.OnAmbiguous, AmbiguousRetry)

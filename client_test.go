@@ -537,14 +537,17 @@ func FuzzReplaceLink(f *testing.F) {
 	})
 }
 
+func prepareOnly(context.Context, *Delivery) error { return nil }
+
 func TestOnlyTheApplicationsPrepareHookSeesEveryJob(t *testing.T) {
 	t.Parallel()
 	// attach does what users.Client.Attach does.
 	attach := func(cfg *WorkerConfig) {
-		stages := core.Of(cfg)
-		stages.Users = &core.UserStages[Client, Target, Delivery]{NeedsPrepare: func(*store.Claimed) bool { return false }}
-		own := cfg.Prepare
-		cfg.Prepare = core.Replace(&stages.StandIns, own, func(ctx context.Context, d *Delivery) error { return own(ctx, d) })
+		users := &core.UserStages[Client, Target, Delivery]{NeedsPrepare: func(*store.Claimed) bool { return false }, PrepareOnly: prepareOnly}
+		core.Of(cfg).Users = users
+		if cfg.Prepare == nil {
+			cfg.Prepare = prepareOnly
+		}
 	}
 	setHook := func(cfg *WorkerConfig) { cfg.Prepare = func(context.Context, *Delivery) error { return nil } }
 	seesEveryJob := func(steps ...func(*WorkerConfig)) bool {

@@ -7,6 +7,10 @@ package notifyq
 //	after the claim   resolve (users), WorkerConfig.Resolve, and then the pre-send checks of Worker.checks
 //	before the call   skip if read (users), WorkerConfig.Prepare, render (users)
 //
+// A program may also call a configuration's hooks itself, and expect them to render and resolve. Attach therefore wraps them too.
+// Here, those wrappers only call the application's hook: a validator's payload is already rendered, and a worker's context says
+// that the stages have begun.
+//
 // The second half of the file is the rest of what internal/intake/core offers to those packages.
 
 import (
@@ -64,7 +68,7 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 	switch {
 	case err == nil:
 		return n.Payload, nil
-	case !content.IsTemplate(n.Payload), core.Of(&c.cfg).AcceptsRecipient != nil: // notifyq-api's validators name its own setting
+	case !content.IsTemplate(n.Payload):
 		return nil, asInvalid("Payload", err)
 	case store.EntryFor(c.providerChecks, n.Channel, n.User):
 		return nil, invalid("Payload", noTemplates) // a provider would blame a member that rendering adds
@@ -113,27 +117,16 @@ func (cfg *WorkerConfig) needsPrepare() func(*store.Claimed) bool {
 	return nil
 }
 
-// removeStandIns leaves only the application's own hooks in cfg; see core.StandIns.
-func (cfg *ClientConfig) removeStandIns() {
-	standIns := core.Of(cfg).StandIns
-	if standIns == nil {
+// applyUserDefaults prepares a configuration to which package users is attached.
+func (cfg *WorkerConfig) applyUserDefaults() {
+	users := core.Of(cfg).Users
+	if users == nil {
 		return
 	}
-	cfg.Validate = core.Original(standIns, cfg.Validate)
-	cfg.Payloads = maps.Clone(cfg.Payloads)
-	for channel, check := range cfg.Payloads {
-		cfg.Payloads[channel] = core.Original(standIns, check)
+	cfg.Client = cmp.Or(cfg.Client, users.Queue)
+	if users.IsWithoutOwnHook(cfg.Prepare) {
+		cfg.Prepare = nil
 	}
-}
-
-func (cfg *WorkerConfig) removeStandIns() {
-	stages := core.Of(cfg)
-	if stages.Users == nil {
-		return
-	}
-	cfg.Client = cmp.Or(cfg.Client, stages.Users.Queue)
-	cfg.Resolve = core.Original(stages.StandIns, cfg.Resolve)
-	cfg.Prepare = core.Original(stages.StandIns, cfg.Prepare)
 }
 
 // The values that core.Of returns.

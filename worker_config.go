@@ -269,7 +269,7 @@ const maxBatch = 10_000
 func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
-	cfg.removeStandIns()
+	cfg.applyUserDefaults()
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = 10
 		if cfg.BatchSize > 0 {

@@ -123,23 +123,22 @@ func (s *Set) Attach(cfg *notifyq.ClientConfig) {
 	stages := core.Of(cfg)
 	stages.Render = s.renderValid
 	stages.Templates = sample.SourceOf(s)
-	s.setStandIns(cfg)
+	s.wrapValidators(cfg)
 }
 
-// setStandIns makes the validators in cfg render too, for programs that call them; see core.StandIns.
-func (s *Set) setStandIns(cfg *notifyq.ClientConfig) {
-	standIns := &core.Of(cfg).StandIns
+// wrapValidators makes the validators in cfg render too, for programs that call them. A client gives them rendered payloads.
+func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 	payloads, validate := cfg.Payloads, cfg.Validate
 	cfg.Payloads = maps.Clone(payloads)
 	for channel, check := range payloads {
-		cfg.Payloads[channel] = replaceValidator(standIns, check, func(payload json.RawMessage) error {
+		cfg.Payloads[channel] = markedLike(check, func(payload json.RawMessage) error {
 			if check == nil || content.IsTemplate(payload) { // rendering needs the whole notification
 				return nil
 			}
 			return check(payload)
 		})
 	}
-	cfg.Validate = replaceValidator(standIns, validate, func(n notifyq.Notification) (err error) {
+	cfg.Validate = markedLike(validate, func(n notifyq.Notification) (err error) {
 		if content.IsTemplate(n.Payload) {
 			if n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User)); err != nil {
 				return err
@@ -152,12 +151,12 @@ func (s *Set) setStandIns(cfg *notifyq.ClientConfig) {
 	})
 }
 
-// replaceValidator returns the stand-in for original. It counts as a provider's check if original does.
-func replaceValidator[T any](standIns *core.StandIns, original, wrapper func(T) error) func(T) error {
+// markedLike returns wrapper, which counts as a provider's check if original does.
+func markedLike[T any](original, wrapper func(T) error) func(T) error {
 	if core.IsProviderCheck(original) {
-		wrapper = core.ProviderCheck(wrapper)
+		return core.ProviderCheck(wrapper)
 	}
-	return core.Replace(standIns, original, wrapper)
+	return wrapper
 }
 
 // renderValid returns a payload that check accepts. A lenient job is refused only if it is also invalid with another name and in the

@@ -128,13 +128,12 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		sweptAt: new(atomic.Pointer[time.Time]), tokenKeys: tokenKeys,
 		logged: new(loggedWarnings), streams: newHub(), inboxCaps: new(inboxCaps),
 	}
-	added := internals.StoredUsers() // a client without templates keeps those of an earlier one
-	added.Directory = directory{c}
+	added := core.Users{Directory: directory{c}}
 	if cfg.Templates != nil {
 		added.Templates = sample.SourceOf(cfg.Templates)
 		added.MissingFiles = c.missingFiles
 	}
-	internals.Users.Store(&added)
+	internals.SetUsers(added)
 	c.warnOfURL(context.Background(), "configure users")
 	return c, nil
 }

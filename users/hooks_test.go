@@ -64,7 +64,16 @@ func TestHooksThatAreSetAfterAttachRunInOrder(t *testing.T) {
 func TestUsersPrepareOnlyTheJobsThatNeedIt(t *testing.T) {
 	t.Parallel()
 	a := newApp(t)
-	needs := core.Of(&a.worker).Users.NeedsPrepare
+	stages := core.Of(&a.worker).Users
+	require.True(t, stages.IsWithoutOwnHook(a.worker.Prepare))
+	copied := notifyq.WorkerConfig{Prepare: a.worker.Prepare}
+	own := notifyq.WorkerConfig{Prepare: func(context.Context, *notifyq.Delivery) error { return nil }}
+	a.Attach(&copied)
+	a.Attach(&own)
+	require.True(t, stages.IsWithoutOwnHook(copied.Prepare))
+	require.False(t, stages.IsWithoutOwnHook(own.Prepare))
+
+	needs := stages.NeedsPrepare
 	var job store.Claimed
 	job.Payload = []byte(`{"text":"t"}`)
 	require.False(t, needs(&job))
@@ -160,8 +169,8 @@ func TestAClientWithoutTemplatesBlamesTheWholePayload(t *testing.T) {
 	db := dbtest.New(t)
 	payload, err := templates.Payload("news", "", json.RawMessage(`{}`))
 	require.NoError(t, err)
-	refusal := func(cfg notifyq.ClientConfig, check func(json.RawMessage) error) *notifyq.InvalidError {
-		cfg.Schema = db.Schema
+	refusal := func(check func(json.RawMessage) error) *notifyq.InvalidError {
+		cfg := notifyq.ClientConfig{Schema: db.Schema}
 		cfg.Payloads = map[notifyq.Channel]func(json.RawMessage) error{email: check}
 		queue, err := notifyq.NewClient(db.Pool, cfg)
 		require.NoError(t, err)
@@ -171,12 +180,7 @@ func TestAClientWithoutTemplatesBlamesTheWholePayload(t *testing.T) {
 		return broken
 	}
 
-	var server notifyq.ClientConfig
-	core.Of(&server).AcceptsRecipient = func(_, _, _ string) bool { return true }
-	noDirectory := &notifyq.InvalidError{Field: "Payload", Rule: "names a template, but the API has no TEMPLATES_DIR"}
-	assert.Equal(t, noDirectory, refusal(server, func(json.RawMessage) error { return noDirectory }))
-
-	broken := refusal(notifyq.ClientConfig{}, func(json.RawMessage) error {
+	broken := refusal(func(json.RawMessage) error {
 		return &notifyq.InvalidError{Field: "Payload.subject", Rule: "is required"}
 	})
 	assert.Equal(t, "Payload", broken.Field)

@@ -36,21 +36,31 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker.broken = nil
 	h := &hooks{c: &worker}
 	h.cache.Store(new(cachedCategories))
-	stages := &userStages{Queue: c.root, Resolve: h.resolve, SkipRead: h.skipRead, Render: h.render, NeedsPrepare: h.needsPrepare}
+	h.stages = &userStages{
+		Queue: c.root, Resolve: h.resolve, SkipRead: h.skipRead, Render: h.render, NeedsPrepare: h.needsPrepare, PrepareOnly: h.prepareOnly,
+	}
 	attached := core.Of(cfg)
-	attached.Users = stages
+	attached.Users = h.stages
 	attached.AttachCalls++
-
 	cfg.Client = cmp.Or(cfg.Client, c.root)
-	cfg.Resolve = core.Replace(&attached.StandIns, cfg.Resolve, standIn(stages, h.resolve, cfg.Resolve, nil))
-	cfg.Prepare = core.Replace(&attached.StandIns, cfg.Prepare, standIn(stages, h.skipRead, cfg.Prepare, h.render))
+
+	// A worker runs the stages itself. These hooks are for programs that call them.
+	cfg.Resolve = around(h.stages, h.resolve, cfg.Resolve, nil)
+	if h.stages.IsWithoutOwnHook(cfg.Prepare) {
+		cfg.Prepare = h.prepareOnly
+	} else {
+		cfg.Prepare = around(h.stages, h.skipRead, cfg.Prepare, h.render)
+	}
 }
 
 type userStages = core.UserStages[notifyq.Client, notifyq.Target, notifyq.Delivery]
 
-// standIn returns a hook for programs that call it; see core.StandIns. It runs before, own and after, each of which may be nil.
-// If the stages have begun, because the application's hook calls it in a worker, it runs only own.
-func standIn[T any](stages *userStages, before, own, after func(context.Context, T) error) func(context.Context, T) error {
+func (h *hooks) prepareOnly(ctx context.Context, d *notifyq.Delivery) error {
+	return around(h.stages, h.skipRead, nil, h.render)(ctx, d)
+}
+
+// around returns a hook that runs before, own and after, each of which may be nil. If the stages have begun, it runs only own.
+func around[T any](stages *userStages, before, own, after func(context.Context, T) error) func(context.Context, T) error {
 	return func(ctx context.Context, v T) error {
 		steps := []func(context.Context, T) error{before, own, after}
 		if stages.Began(ctx) {
@@ -71,8 +81,9 @@ func standIn[T any](stages *userStages, before, own, after func(context.Context,
 
 // hooks is the state of one worker's hooks.
 type hooks struct {
-	c     *Client
-	cache atomic.Pointer[cachedCategories] // refreshed by resolve, which a user's job passes first
+	c      *Client
+	stages *userStages
+	cache  atomic.Pointer[cachedCategories] // refreshed by resolve, which a user's job passes first
 }
 
 type cachedCategories struct {

@@ -8,7 +8,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/provider"
-	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -62,16 +63,15 @@ func (n *Node) withChecks(cfg notifyq.ClientConfig) notifyq.ClientConfig {
 		n.templates.Attach(&cfg)
 		return cfg
 	}
-	for channel, validate := range cfg.Payloads {
-		cfg.Payloads[channel] = func(payload json.RawMessage) error {
-			if content.IsTemplate(payload) {
-				return &notifyq.InvalidError{Field: "Payload", Rule: "names a template, but the API has no TEMPLATES_DIR"}
-			}
-			if validate == nil {
-				return nil
-			}
-			return validate(payload)
+	served := map[notifyq.Channel]bool{}
+	for channel := range cfg.Payloads {
+		served[channel] = true
+	}
+	core.Of(&cfg).Render = func(job notifyq.Notification, _ func(json.RawMessage) error) (json.RawMessage, error) {
+		if !store.EntryFor(served, job.Channel, job.User) {
+			return job.Payload, nil
 		}
+		return nil, &notifyq.InvalidError{Field: "Payload", Rule: "names a template, but the API has no TEMPLATES_DIR"}
 	}
 	return cfg
 }

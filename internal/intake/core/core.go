@@ -42,7 +42,7 @@ type Client[Policy any] struct {
 	ReportEvents bool
 	// Hooked means that results may depend on the values of the caller's context; see dbpool.HasAcquireHook.
 	Hooked bool
-	// Users is set by users.New. The clients from ForTenant share it.
+	// Users is shared with the clients from ForTenant. Use StoredUsers and SetUsers.
 	Users *atomic.Pointer[Users]
 
 	Methods[Policy]
@@ -97,4 +97,19 @@ func (c *Client[Policy]) StoredUsers() Users {
 		return *u
 	}
 	return Users{}
+}
+
+// SetUsers replaces what package users has added. If u has no templates, it keeps those of an earlier call.
+func (c *Client[Policy]) SetUsers(u Users) {
+	for {
+		earlier := c.Users.Load()
+		merged := u
+		if u.Templates == nil && earlier != nil {
+			merged.Templates = earlier.Templates
+			merged.MissingFiles = earlier.MissingFiles
+		}
+		if c.Users.CompareAndSwap(earlier, &merged) {
+			return
+		}
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"reflect"
 	"runtime"
-	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/base/sample"
@@ -22,8 +21,6 @@ type ClientStages[Notification any] struct {
 	// AcceptsRecipient is set if all validators only call the checks of providers. It reports whether they accept a recipient
 	// with any valid payload.
 	AcceptsRecipient func(tenant, channel, recipient string) bool
-
-	StandIns StandIns
 }
 
 // ProviderCheck marks a validator that only calls the checks of providers, so that it need not see every job of a notice. The
@@ -52,8 +49,6 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 	AttachCalls int
 	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.
 	ListsReviewed bool
-
-	StandIns StandIns
 }
 
 // UserStages are the steps that package users adds around the application's Resolve and Prepare hooks.
@@ -64,9 +59,11 @@ type UserStages[Queue, Target, Delivery any] struct {
 	SkipRead, Render func(context.Context, *Delivery) error
 	// NeedsPrepare reports whether SkipRead or Render has anything to do. It is called after Resolve, and must not block.
 	NeedsPrepare func(*store.Claimed) bool
+	// PrepareOnly is the hook that Attach sets if the application has none. It is a method value, so that it can be recognized.
+	PrepareOnly func(context.Context, *Delivery) error
 }
 
-// Begin returns the context for the application's hook, in which the stand-ins for s run no stage again.
+// Begin returns the context for the application's hook, in which the hooks that Attach has set run no stage again.
 func (s *UserStages[Queue, Target, Delivery]) Begin(ctx context.Context) context.Context {
 	return context.WithValue(ctx, s, true)
 }
@@ -76,26 +73,7 @@ func (s *UserStages[Queue, Target, Delivery]) Began(ctx context.Context) bool {
 	return ctx.Value(s) != nil
 }
 
-// StandIns remembers the application's hooks that an Attach method has replaced.
-//
-// Programs may call the hooks of a configuration after Attach, and expect them to render and resolve. Attach therefore sets
-// stand-ins that do so. Clients and workers do not need them, so their constructors take the [Original] hooks back.
-type StandIns []standIn
-
-type standIn struct{ hook, original reflect.Value }
-
-// Replace records that hook stands in for original, and returns hook. It must be a closure, so that it has its own identity.
-func Replace[F any](s *StandIns, original, hook F) F {
-	*s = append(slices.Clip(*s), standIn{reflect.ValueOf(hook), reflect.ValueOf(original)}) // copies of a configuration share the array
-	return hook
-}
-
-// Original returns the function that hook stands in for, which may be nil. It returns any other hook unchanged.
-func Original[F any](s StandIns, hook F) F {
-	for _, replaced := range slices.Backward(s) {
-		if replaced.hook == reflect.ValueOf(hook) { // true only for the same closure
-			hook = replaced.original.Interface().(F)
-		}
-	}
-	return hook
+// IsWithoutOwnHook reports whether a configuration's Prepare hook is nil, or the PrepareOnly of any client.
+func (s *UserStages[Queue, Target, Delivery]) IsWithoutOwnHook(prepare func(context.Context, *Delivery) error) bool {
+	return prepare == nil || reflect.ValueOf(prepare).Pointer() == reflect.ValueOf(s.PrepareOnly).Pointer()
 }
