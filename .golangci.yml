@@ -179,9 +179,9 @@ linters:
       # Documentation snippets omit routine error handling.
       - path: internal/test/docs/
         linters: [ineffassign, staticcheck]
-      # Package testmode uses this embedded field through an unexported method, which the linter cannot trace.
+      # Packages testmode and core use these embedded fields through an unexported method, which the linter cannot trace.
       - linters: [unused]
-        text: testOptions is unused
+        text: (testOptions|clientInternals|clientStages|workerStages) is unused
       # The linter does not know that pgx.ForEachRow and pgx.CollectRows call rows.Err.
       - linters: [rowserrcheck]
         source: "Query\\("

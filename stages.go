@@ -130,8 +130,6 @@ func (cfg *WorkerConfig) applyUserDefaults() {
 }
 
 // The values that core.Of returns.
-//
-//nolint:unused // package core calls their method
 type (
 	clientInternals = core.Hidden[core.Client[Policy]]
 	clientStages    = core.Hidden[core.ClientStages[Notification]]
