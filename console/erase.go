@@ -7,6 +7,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/server/person"
 )
 
 var errErased = &pageError{http.StatusConflict, "This job is already erased", "To erase the recipient's other jobs, select “Erase a recipient” on the Activity page."}
@@ -96,7 +97,7 @@ func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page er
 		title = "Recipient erased"
 		defer req.shared.invalidate()
 	}
-	if page.Users, _, err = req.findUsers(page.tenant, p.Recipient, ""); err != nil {
+	if page.Users, _, err = req.findUsers(page.tenant, person.ListParams{Search: p.Recipient}); err != nil {
 		return err
 	}
 	p.DryRun = !page.Done

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/server/person"
 )
 
 // found holds search results.
@@ -39,7 +40,7 @@ func (s *site) find(req *request) error {
 		return err
 	}
 	if cursor == "" {
-		if f.Users, _, err = req.findUsers(nil, f.Query, ""); err != nil {
+		if f.Users, _, err = req.findUsers(nil, person.ListParams{Search: f.Query}); err != nil {
 			return err
 		}
 	}

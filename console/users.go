@@ -53,28 +53,32 @@ func (req *request) visibleUser(tenant, id string) string {
 }
 
 // findUsers searches the users that the viewer may see. A tenant narrows the search.
-func (req *request) findUsers(tenant *string, search, cursor string) (rows []userRow, next string, err error) {
+func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
 	d, own := req.directory(), req.usersTenant()
 	if d == nil || tenant != nil && own != nil && *tenant != *own {
 		return nil, "", nil
 	}
-	found, next, err := d.FindUsers(req.ctx(), cmp.Or(tenant, own), search, cursor)
-	for _, u := range found {
-		rows = append(rows, userRow{User: u})
+	if tenant = cmp.Or(tenant, own); tenant != nil {
+		d = d.In(*tenant)
 	}
-	if isInvalid(err) && cursor == "" { // an invalid term matches nobody
+	p.AllTenants = tenant == nil
+	page, err := d.List(req.ctx(), p)
+	for _, u := range page.Items {
+		rows = append(rows, userRow{UserSummary: u})
+	}
+	if isInvalid(err) && p.Cursor == "" { // an invalid term matches nobody
 		err = nil
 	}
-	return rows, next, err
+	return rows, page.NextCursor, err
 }
 
 // userRow masks a user's personal data, unless it is revealed.
 type userRow struct {
-	person.User
+	person.UserSummary
 	Revealed bool
 }
 
-func (u userRow) URL() string { return "users/" + u.Ref.String() }
+func (u userRow) URL() string { return "users/" + person.Ref(&u.UserSummary).String() }
 
 // Key masks the user's addresses and name in an ID or an idempotency key.
 func (u userRow) Key(key string) string {
@@ -90,7 +94,7 @@ func (u userRow) Key(key string) string {
 }
 
 // NoticeKey also masks the jobs' recipients, which can be devices or past addresses.
-func (u userRow) NoticeKey(n person.Notice) string {
+func (u userRow) NoticeKey(n person.NoticeRecord) string {
 	for _, o := range n.Outcomes {
 		if o.Recipient != "" && !u.Revealed {
 			n.Key = mask.Key(n.Key, o.Recipient)
@@ -138,7 +142,7 @@ func listUsers(req *request) (err error) {
 	if page.formData, err = req.formData(); err != nil {
 		return err
 	}
-	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), page.text("q"), page.Get("cursor"))
+	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), person.ListParams{Search: page.text("q"), Cursor: page.Get("cursor")})
 	if err != nil {
 		return err
 	}
@@ -163,7 +167,7 @@ func userOfJob(req *request) error {
 	if err != nil {
 		return err
 	}
-	found, _, err := req.findUsers(&job.Tenant, job.User, "")
+	found, _, err := req.findUsers(&job.Tenant, person.ListParams{Search: job.User})
 	for _, u := range found {
 		if u.ID == job.User {
 			return req.redirect(u.URL())
@@ -175,9 +179,8 @@ func userOfJob(req *request) error {
 // userRequest is a request about one user.
 type userRequest struct {
 	*request
-	users      person.Directory
-	userTenant string
-	id         string
+	users person.Directory // of the user's tenant
+	id    string
 }
 
 func onUser(serve func(*userRequest) error) func(*request) error {
@@ -190,12 +193,12 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 		if err != nil {
 			return errNoUser
 		}
-		tenant, id, err := d.LocateUser(req.ctx(), ref)
+		tenant, id, err := d.Locate(req.ctx(), ref)
 		if own := req.usersTenant(); err == nil && own != nil && *own != tenant {
 			return errNoUser
 		}
 		if err == nil {
-			err = serve(&userRequest{req, d, tenant, id})
+			err = serve(&userRequest{req, d.In(tenant), id})
 		}
 		return missing(err, errNoUser)
 	}
@@ -218,6 +221,8 @@ func (p *userPage) Caveat() string {
 	return ""
 }
 
+func (*userPage) Origin(c person.Choice) string { return person.Origin(c) }
+
 func (*userPage) Job(o person.Outcome) string {
 	if o.JobID == uuid.Nil {
 		return ""
@@ -229,7 +234,7 @@ func (*userPage) Job(o person.Outcome) string {
 func (p *userPage) Badge(o person.Outcome) badge {
 	status := notifyq.Status(o.Status)
 	switch {
-	case diagnose.Undelivered(o.Code):
+	case person.Undelivered(&o):
 		return badge{Text: actionLabel(o.Code), Class: "bad"}
 	case status == notifyq.StatusSent:
 		return badge{Text: actionLabel(o.Code), Class: "good"}
@@ -243,17 +248,17 @@ func (p *userPage) Badge(o person.Outcome) badge {
 
 func (u *userRequest) show(revealed bool) error {
 	cursor := u.r.URL.Query().Get("cursor")
-	p, err := u.users.ExplainUser(diagnose.WithoutCaveat(u.ctx()), u.userTenant, u.id, cursor) // see Caveat
+	p, err := u.users.Explain(diagnose.WithoutCaveat(u.ctx()), u.id, person.ExplainParams{Cursor: cursor}) // see Caveat
 	if err != nil {
 		return err
 	}
 	page := &userPage{Profile: p, userRow: userRow{p.User, revealed}, Cursor: cursor, reasons: u.cancelReasons(p.Notices)}
-	u.render(http.StatusOK, "user", "User "+userRow{User: p.User}.Key(u.id), page)
+	u.render(http.StatusOK, "user", "User "+userRow{UserSummary: p.User}.Key(u.id), page)
 	return nil
 }
 
 // cancelReasons reads what an outcome does not include. A job that cannot be read is shown as cancelled.
-func (u *userRequest) cancelReasons(notices []person.Notice) map[uuid.UUID]string {
+func (u *userRequest) cancelReasons(notices []person.NoticeRecord) map[uuid.UUID]string {
 	reasons := map[uuid.UUID]string{}
 	for i := range notices {
 		for _, o := range notices[i].Outcomes {
@@ -283,7 +288,7 @@ func (u *userRequest) disclosure() (notifyq.Operation, error) {
 func (u *userRequest) reveal() error {
 	op, err := u.disclosure()
 	if err == nil {
-		err = u.users.RevealUser(u.ctx(), u.userTenant, u.id, op)
+		err = u.users.Reveal(u.ctx(), u.id, op)
 	}
 	if err != nil {
 		return err
@@ -302,7 +307,7 @@ func (u *userRequest) export() error {
 	defer cancel()
 	_ = http.NewResponseController(u.w).SetWriteDeadline(time.Now().Add(exportTimeout)) // a host's writer may not support it
 	file := &httpserver.Download{To: u.w, Name: "export.json", MediaType: "application/json"}
-	return file.End(ctx, u.users.ExportUser(ctx, u.userTenant, u.id, file, op))
+	return file.End(ctx, u.users.Export(ctx, u.id, file, op))
 }
 
 func (u *userRequest) eraseUser() error {
@@ -311,7 +316,7 @@ func (u *userRequest) eraseUser() error {
 		return err
 	}
 	defer u.shared.invalidate()
-	switch erased, err := u.users.EraseUser(u.ctx(), u.userTenant, u.id, op); {
+	switch erased, err := u.users.Erase(u.ctx(), u.id, op); {
 	case err != nil:
 		return err
 	case erased.InFlight > 0: // the page says that the erasure is incomplete

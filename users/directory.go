@@ -5,9 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"io"
 	"strings"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -18,50 +16,44 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
+// The console shares the following types, and those of Explain, without importing this package. go doc shows no fields for an
+// alias, so their comments list them.
+
 // ListParams selects the users for [Client.List]. The zero value selects the first 50 of the client's tenant.
-type ListParams struct {
-	// Search is a user's ID, or a current or past address or device token.
-	Search string
-	// AllTenants includes every tenant. A client from ForTenant refuses it.
-	AllTenants bool
-	// Limit is at most 1,000.
-	Limit int
-	// Cursor is the NextCursor of the previous page.
-	Cursor string
-}
+//
+//	Search     string // a user's ID, or a current or past address or device token
+//	AllTenants bool   // a client from ForTenant refuses it
+//	Limit      int    // at most 1,000
+//	Cursor     string // the NextCursor of the previous page
+type ListParams = person.ListParams
 
 // UserPage is a page of users, ordered by tenant and ID.
-type UserPage struct {
-	_          struct{}      `additionalProperties:"true"`
-	Items      []UserSummary `json:"items" nullable:"false"`
-	NextCursor string        `json:"nextCursor,omitempty" doc:"Absent on the last page"`
-}
+//
+//	Items      []UserSummary
+//	NextCursor string        // empty on the last page
+type UserPage = person.UserPage
 
-// UserSummary is a user with their addresses and devices.
-type UserSummary struct {
-	_        struct{}  `additionalProperties:"true"`
-	Tenant   string    `json:"tenant" doc:"Empty for the default tenant"`
-	ID       string    `json:"id"`
-	Name     string    `json:"name"`
-	Locale   string    `json:"locale"`
-	TimeZone string    `json:"timeZone"`
-	Erasing  bool      `json:"erasing" doc:"An erasure has begun, and must be repeated to finish"`
-	Contacts []Contact `json:"contacts" nullable:"false"`
-
-	ref uuid.UUID // stands for the user in the console's URLs
-}
+// UserSummary is a user with their tenant, addresses and devices.
+//
+//	Tenant   string    // empty for the default tenant
+//	ID       string
+//	Name     string
+//	Locale   string
+//	TimeZone string
+//	Erasing  bool      // an erasure has begun, and must be repeated to finish
+//	Contacts []Contact
+type UserSummary = person.UserSummary
 
 // Contact is an address or a device.
-type Contact struct {
-	_            struct{}        `additionalProperties:"true"`
-	Channel      notifyq.Channel `json:"channel"`
-	Address      string          `json:"address" doc:"For a device, its token or endpoint"`
-	Device       bool            `json:"device"`
-	Dead         bool            `json:"dead" doc:"Its provider has reported the device as unregistered"`
-	RegisteredAt time.Time       `json:"registeredAt"`
-	RemovedAt    time.Time       `json:"removedAt,omitzero" required:"false" doc:"Only in an export"`
-	Subscription json.RawMessage `json:"subscription,omitempty" doc:"Only in an export"`
-}
+//
+//	Channel      notifyq.Channel
+//	Address      string          // for a device, its token or endpoint
+//	Device       bool
+//	Dead         bool            // its provider has reported the device as unregistered
+//	RegisteredAt time.Time
+//	RemovedAt    time.Time       // only in an export
+//	Subscription json.RawMessage // only in an export
+type Contact = person.Contact
 
 const maxSearchBytes = 2048
 
@@ -149,9 +141,9 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sql string, args ...any) ([]UserSummary, error) {
 	all, u := []UserSummary{}, UserSummary{Contacts: []Contact{}}
 	var keys columns
-	err := c.query(ctx, q, sql, args, []any{&u.ref, &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
+	err := c.query(ctx, q, sql, args, []any{person.Ref(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
 		all = append(all, u)
-		keys.add(u.Tenant, u.ref.String())
+		keys.add(u.Tenant, person.Ref(&u).String())
 		return nil
 	})
 	if err != nil || keys == nil {
@@ -174,14 +166,14 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 	})
 }
 
-// directory serves the console and replays.
+// directory serves the console.
 type directory struct{ *Client }
 
-var _ person.Directory = directory{}
+func (d directory) In(tenant string) person.Directory { return directory{d.ForTenant(tenant)} }
 
 const locateSQL = `select u.tenant, u.id from @users u where u.ref = $1::uuid`
 
-func (d directory) LocateUser(ctx context.Context, ref uuid.UUID) (tenant, id string, err error) {
+func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string, err error) {
 	err = d.read(ctx, "find user", func(q store.Querier) error {
 		return d.query(ctx, q, locateSQL, []any{ref}, []any{&tenant, &id}, nil)
 	})
@@ -191,68 +183,7 @@ func (d directory) LocateUser(ctx context.Context, ref uuid.UUID) (tenant, id st
 	return tenant, id, err
 }
 
-func (d directory) FindUsers(ctx context.Context, tenant *string, search, cursor string) (found []person.User, next string, err error) {
-	c := d.Client
-	if tenant != nil {
-		c = c.ForTenant(*tenant)
-	}
-	page, err := c.List(ctx, ListParams{Search: search, Cursor: cursor, AllTenants: tenant == nil})
-	for i := range page.Items {
-		found = append(found, page.Items[i].forConsole())
-	}
-	return found, page.NextCursor, err
-}
-
-func (d directory) ExplainUser(ctx context.Context, tenant, id, cursor string) (person.Profile, error) {
-	p, err := d.ForTenant(tenant).Explain(ctx, id, ExplainParams{Cursor: cursor})
-	return p.forConsole(), err
-}
-
-func (d directory) RevealUser(ctx context.Context, tenant, id string, op notifyq.Operation) error {
-	_, err := d.ForTenant(tenant).disclose(ctx, "reveal_user", id, op)
+func (d directory) Reveal(ctx context.Context, id string, op notifyq.Operation) error {
+	_, err := d.disclose(ctx, "reveal_user", id, op)
 	return err
-}
-
-func (d directory) ExportUser(ctx context.Context, tenant, id string, w io.Writer, op notifyq.Operation) error {
-	return d.ForTenant(tenant).Export(ctx, id, w, op)
-}
-
-func (d directory) EraseUser(ctx context.Context, tenant, id string, op notifyq.Operation) (notifyq.Erased, error) {
-	return d.ForTenant(tenant).Erase(ctx, id, op)
-}
-
-func (u *UserSummary) forConsole() person.User {
-	shown := person.User{Ref: u.ref, Tenant: u.Tenant, ID: u.ID, Name: u.Name, Locale: u.Locale, TimeZone: u.TimeZone, Erasing: u.Erasing}
-	for _, k := range u.Contacts {
-		shown.Contacts = append(shown.Contacts, person.Contact{
-			Channel: k.Channel, Address: k.Address, Device: k.Device, Dead: k.Dead, RegisteredAt: k.RegisteredAt,
-		})
-	}
-	return shown
-}
-
-func (p *Profile) forConsole() person.Profile {
-	shown := person.Profile{User: p.User.forConsole(), NextCursor: p.NextCursor}
-	for _, c := range p.Preferences {
-		shown.Preferences = append(shown.Preferences, person.Choice{
-			Category: c.Category, Channel: c.Channel, Enabled: c.Enabled, ChangedAt: c.ChangedAt,
-			Origin: person.Origin(c.Source, c.WholeCategory, c.WholeChannel),
-		})
-	}
-	for _, b := range p.Blocks {
-		shown.Blocks = append(shown.Blocks, person.Block{
-			Channel: b.Channel, Address: b.Address, Category: b.Category, Reason: b.Reason, AllTenants: b.AllTenants,
-			CreatedAt: b.CreatedAt, ExpiresAt: b.ExpiresAt,
-		})
-	}
-	for _, n := range p.Notices {
-		notice := person.Notice{Key: n.Key, Category: n.Category, At: n.At, RetractedAt: n.RetractedAt}
-		for _, o := range n.Outcomes {
-			notice.Outcomes = append(notice.Outcomes, person.Outcome{
-				Channel: o.Channel, Status: o.Status, Code: o.Code, Text: o.Text, Recipient: o.Recipient, JobID: o.JobID, Fallback: o.Fallback,
-			})
-		}
-		shown.Notices = append(shown.Notices, notice)
-	}
-	return shown
 }

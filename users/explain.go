@@ -15,75 +15,69 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/base/mask"
-	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
 	wire "github.com/notifyq/notifyq/internal/wire/api"
 )
 
-// ExplainParams selects a page of a user's notices for [Client.Explain].
-type ExplainParams struct {
-	// Limit is at most 50, and defaults to 10.
-	Limit int
-	// Cursor is the NextCursor of the previous page.
-	Cursor string
-}
+// ExplainParams selects a page of notices for [Client.Explain].
+//
+//	Limit  int    // at most 50; the default is 10
+//	Cursor string // the NextCursor of the previous page
+type ExplainParams = person.ExplainParams
 
-// Profile says what a user can receive, and what became of their notices.
-type Profile struct {
-	_           struct{}       `additionalProperties:"true"`
-	User        UserSummary    `json:"user"`
-	Preferences []Choice       `json:"preferences" nullable:"false" doc:"One for each channel of each category"`
-	Blocks      []Block        `json:"blocks" nullable:"false"`
-	Notices     []NoticeRecord `json:"notices" nullable:"false" doc:"Newest first. Scheduled inbox items that exceed a third of the first page come last"`
-	NextCursor  string         `json:"nextCursor,omitempty" doc:"Selects older notices. Absent on the last page"`
-}
+// Profile says what a user can receive, and what became of their notices. Scheduled inbox items that exceed a third of the
+// first page come last.
+//
+//	User        UserSummary
+//	Preferences []Choice       // one for each channel of each category
+//	Blocks      []Block
+//	Notices     []NoticeRecord // newest first
+//	NextCursor  string         // selects older notices; empty on the last page
+type Profile = person.Profile
 
-// Choice is a preference with its origin.
-type Choice struct {
-	_             struct{}        `additionalProperties:"true"`
-	Category      string          `json:"category"`
-	Channel       notifyq.Channel `json:"channel"`
-	Enabled       bool            `json:"enabled"`
-	Source        string          `json:"source" doc:"default, essential, api, import, token, page, link, address or unknown"`
-	ChangedAt     time.Time       `json:"changedAt,omitzero" required:"false"`
-	WholeChannel  bool            `json:"wholeChannel" doc:"The choice was made for all categories of the channel"`
-	WholeCategory bool            `json:"wholeCategory,omitempty" doc:"The choice was made for all channels of the category"`
-}
+// Choice is a preference, with when and how it was last changed.
+//
+//	Category      string
+//	Channel       notifyq.Channel
+//	Enabled       bool
+//	Source        string          // default, essential, api, import, token, page, link, address or unknown
+//	ChangedAt     time.Time
+//	WholeChannel  bool            // the choice was made for all categories of the channel
+//	WholeCategory bool            // the choice was made for all channels of the category
+type Choice = person.Choice
 
 // Block is an entry of the suppression list for one of the user's contacts.
-type Block struct {
-	_          struct{}                  `additionalProperties:"true"`
-	Channel    notifyq.Channel           `json:"channel"`
-	Address    string                    `json:"address"`
-	Reason     notifyq.SuppressionReason `json:"type"`
-	Category   string                    `json:"category" doc:"Empty for all categories"`
-	AllTenants bool                      `json:"allTenants"`
-	CreatedAt  time.Time                 `json:"createdAt"`
-	ExpiresAt  time.Time                 `json:"expiresAt,omitzero" required:"false"`
-}
+//
+//	Channel    notifyq.Channel
+//	Address    string
+//	Reason     notifyq.SuppressionReason
+//	Category   string                    // empty for all categories
+//	AllTenants bool
+//	CreatedAt  time.Time
+//	ExpiresAt  time.Time
+type Block = person.Block
 
 // NoticeRecord is one of a user's notices, or a job that the application has scheduled for the user itself.
-type NoticeRecord struct {
-	_           struct{}  `additionalProperties:"true"`
-	Key         string    `json:"idempotencyKey"`
-	Category    string    `json:"category"`
-	At          time.Time `json:"at" doc:"When it was stored, or when its scheduled inbox item is due"`
-	RetractedAt time.Time `json:"retractedAt,omitzero" required:"false"`
-	Outcomes    []Outcome `json:"outcomes" nullable:"false" doc:"One for each job, inbox item and skipped channel"`
-}
+//
+//	Key         string
+//	Category    string
+//	At          time.Time // when it was stored, or when its scheduled inbox item is due
+//	RetractedAt time.Time
+//	Outcomes    []Outcome // one for each job, inbox item and skipped channel
+type NoticeRecord = person.NoticeRecord
 
-// Outcome is what became of a notice on one channel or device.
-type Outcome struct {
-	_         struct{}        `additionalProperties:"true"`
-	Channel   notifyq.Channel `json:"channel"`
-	Status    string          `json:"status" doc:"A job's status, SKIPPED, or UNKNOWN if the outcome is not stored"`
-	Code      string          `json:"code" doc:"A job's main cause, an inbox item's state, or why the channel was skipped. Future versions may add codes"`
-	Text      string          `json:"text" doc:"Human-readable description"`
-	JobID     uuid.UUID       `json:"jobId,omitzero" required:"false" format:"uuid" doc:"For an item that has joined a digest, the digest"`
-	Recipient string          `json:"recipient,omitempty"`
-	Fallback  bool            `json:"fallback"`
-}
+// Outcome is what became of a notice on one channel or device. Future versions may add codes.
+//
+//	Channel   notifyq.Channel
+//	Status    string          // a job's status, SKIPPED, or UNKNOWN if the outcome is not stored
+//	Code      string          // a job's main cause, an inbox item's state, or why the channel was skipped
+//	Text      string          // a description for people
+//	JobID     uuid.UUID       // for an item that has joined a digest, the digest
+//	Recipient string
+//	Fallback  bool
+type Outcome = person.Outcome
 
 // A skip is why a notice has no job or item on a channel. It is stored, and is the Code of an Outcome.
 type skip string
@@ -149,7 +143,7 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profi
 			return err
 		}
 		if p.Cursor == "" {
-			later, err := c.ids(ctx, q, upcomingNoticeSQL, profile.User.ref, noticeID(time.Now()), p.Limit/3)
+			later, err := c.ids(ctx, q, upcomingNoticeSQL, *person.Ref(&profile.User), noticeID(time.Now()), p.Limit/3)
 			if err != nil {
 				return err
 			}
@@ -185,7 +179,7 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 
 // readConsent sets the preferences of p.User, and the blocks of the contacts that it lists.
 func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) error {
-	ref := p.User.ref
+	ref := *person.Ref(&p.User)
 	list, contacts, err := c.listPreferences(ctx, q, ref, subject{})
 	if err != nil {
 		return err
@@ -300,14 +294,14 @@ func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, 
 }
 
 func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummary, before uuid.UUID, limit int) (all []*history, err error) {
-	if err := c.showDue(ctx, q, u.ref); err != nil {
+	if err := c.showDue(ctx, q, *person.Ref(u)); err != nil {
 		return nil, err
 	}
 	var row history
 	var at, retracted pgtype.Timestamptz
 	var channels string
 	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.obsolete, &row.jobs}
-	err = c.query(ctx, q, historySQL, []any{u.ref, before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
+	err = c.query(ctx, q, historySQL, []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
 		h := row
 		h.Key, _, _ = strings.Cut(h.Key, unreachedSuffix)
 		h.At = at.Time.UTC()
@@ -394,7 +388,7 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 	}
 	if digest.Sent && digest.Rendering == nil && h.obsolete.Valid { // 0.4.0 sent it, or its address was erased
 		sent, err := c.queue.Get(ctx, job.DigestID)
-		if h.obsolete.Time.Before(sent.SentAt) && !diagnose.Undelivered(o.Code) {
+		if h.obsolete.Time.Before(sent.SentAt) && !person.Undelivered(&o) {
 			o.Status = "UNKNOWN"
 			o.Code = "maybe_omitted"
 			o.Text = "Its digest was sent, but may have omitted it, because it was already read or retracted."

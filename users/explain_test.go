@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -376,4 +378,33 @@ func TestExplainShowsBouncesAndDeadDevices(t *testing.T) {
 	require.Equal(t, "b: EMAIL=CANCELLED/suppressed PUSH=SKIPPED/no_contact", a.outcomes("ann"))
 	require.True(t, a.profile("ann").User.Contacts[1].Dead)
 	require.Len(t, a.profile("ann").Blocks, 2)
+}
+
+// These types are aliases, so only their comments can show the fields.
+func TestGoDocShowsTheFieldsOfEveryAlias(t *testing.T) {
+	t.Parallel()
+	all, err := exec.CommandContext(t.Context(), "go", "doc", "-all", ".").Output()
+	require.NoError(t, err)
+	aliases := []reflect.Type{
+		reflect.TypeFor[users.ListParams](), reflect.TypeFor[users.UserPage](), reflect.TypeFor[users.UserSummary](),
+		reflect.TypeFor[users.Contact](), reflect.TypeFor[users.ExplainParams](), reflect.TypeFor[users.Profile](),
+		reflect.TypeFor[users.Choice](), reflect.TypeFor[users.Block](), reflect.TypeFor[users.NoticeRecord](),
+		reflect.TypeFor[users.Outcome](),
+	}
+	require.Equal(t, len(aliases), strings.Count(string(all), " = person."))
+	for _, alias := range aliases {
+		_, rest, _ := strings.Cut(string(all), "\ntype "+alias.Name()+" = ")
+		comment, _, _ := strings.Cut(rest, "\ntype ")
+		words := strings.Join(strings.Fields(comment), " ")
+		for _, field := range reflect.VisibleFields(alias) {
+			if !field.IsExported() {
+				continue
+			}
+			typeName := strings.ReplaceAll(field.Type.String(), "person.", "")
+			if field.Type == reflect.TypeFor[json.RawMessage]() { // newer versions of Go declare it elsewhere
+				typeName = "json.RawMessage"
+			}
+			assert.Contains(t, words, field.Name+" "+typeName, alias.Name())
+		}
+	}
 }

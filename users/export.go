@@ -16,6 +16,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -55,7 +56,7 @@ func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Ope
 		if u, err = c.readSummary(ctx, q, id, true); err != nil {
 			return err
 		}
-		return c.core.Store.AuditUser(ctx, q, action, c.tenant, u.ref, store.By(op))
+		return c.core.Store.AuditUser(ctx, q, action, c.tenant, *person.Ref(&u), store.By(op))
 	})
 	return u, err
 }
@@ -86,7 +87,7 @@ func (e *export) add(element json.Marshaler) error {
 
 func (e *export) writeUser(ctx context.Context) error {
 	c := e.c
-	ref := e.User.ref
+	ref := *person.Ref(&e.User)
 	stored := []Choice{}
 	shared := []string{}
 	err := c.read(ctx, "export user", func(q store.Querier) error {
@@ -143,7 +144,7 @@ func (e *export) writeNotices(ctx context.Context) error {
 		var page []json.RawMessage // a slow reader must not keep a statement open
 		err := e.c.read(ctx, "export user", func(q store.Querier) error {
 			var text string
-			return e.c.query(ctx, q, exportNoticesSQL, []any{e.User.ref, id, batch}, []any{&id, &text}, func() error {
+			return e.c.query(ctx, q, exportNoticesSQL, []any{*person.Ref(&e.User), id, batch}, []any{&id, &text}, func() error {
 				page = append(page, json.RawMessage(text))
 				return nil
 			})

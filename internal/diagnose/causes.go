@@ -614,9 +614,3 @@ func describeReceiverDisabled(s *jobState) Cause {
 func eventCause(e *store.JobEvent) Cause {
 	return Cause{By: e.Endpoint, Reason: e.LastError, EventID: e.ID}
 }
-
-// Undelivered reports whether a cause's code means that its job was sent, but has a bad delivery report.
-func Undelivered(code string) bool {
-	c := CauseCode(code)
-	return c == CauseBounced || c == CauseDropped || c == CauseComplained
-}

@@ -13,9 +13,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/wire/api"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
-	"github.com/notifyq/notifyq/users"
 )
 
 func explainCommand() command {
@@ -50,17 +50,17 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 	if f.notice != "" && len(f.others) > 0 && !s.json {
 		return s.explainNotice(ctx, &f)
 	}
-	matched, err := s.usersOf(ctx, &f)
-	if len(matched) > 1 && (f.job == nil || matched[0].ID == f.given && f.job.IdempotencyKey != f.given) {
-		several := severalUsers(f.given, matched)
+	users, err := s.usersOf(ctx, &f)
+	if len(users) > 1 && (f.job == nil || users[0].ID == f.given && f.job.IdempotencyKey != f.given) {
+		several := severalUsers(f.given, users)
 		if noJob != nil {
 			several.error = &failure{exitNotFound, several.error.Error()}
 		}
 		return several
 	}
-	if len(matched) == 1 && err == nil {
-		var p users.Profile
-		if p, err = s.profile(ctx, matched[0], explainedNotices); err == nil && f.isAbout(&p) {
+	if len(users) == 1 && err == nil {
+		var p person.Profile
+		if p, err = s.profile(ctx, users[0], explainedNotices); err == nil && f.isAbout(&p) {
 			if noJob != nil { // scripts rely on the exit code
 				noJob = &failure{exitNotFound, "a user matches " + f.given + ", but no job does"}
 			}
@@ -73,7 +73,7 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 	case hasStatus(err, http.StatusForbidden) && (f.job == nil || f.job.User != ""):
 		s.warn("Warning: only jobs were searched, so a notice that skipped its channels is not shown. " + err.Error())
 	case err == nil && !s.json:
-		for _, u := range matched {
+		for _, u := range users {
 			defer s.println("A user also matches: notifyq users show " + u.arguments())
 		}
 	}
@@ -101,15 +101,15 @@ func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err e
 }
 
 // isAbout reports whether a user's notices answer the question better than the latest matching job.
-func (f *found) isAbout(p *users.Profile) bool {
+func (f *found) isAbout(p *person.Profile) bool {
 	j, horizon := f.job, time.Now().Add(time.Minute) // a scheduled item has its due time, and clocks differ
-	newer := func(n users.NoticeRecord) bool { return n.At.After(j.CreatedAt.Time) && n.At.Before(horizon) }
+	newer := func(n person.NoticeRecord) bool { return n.At.After(j.CreatedAt.Time) && n.At.Before(horizon) }
 	return j == nil || j.IdempotencyKey != f.given && len(p.Notices) > 0 &&
 		(string(j.User) == p.User.ID && j.Tenant == p.User.Tenant || slices.ContainsFunc(p.Notices, newer))
 }
 
 // explainUser keeps the latest job's members in its JSON, because scripts read them.
-func (s *session) explainUser(ctx context.Context, f *found, p *users.Profile) (err error) {
+func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) (err error) {
 	if !s.json {
 		s.printProfile(p)
 		if f.job != nil {

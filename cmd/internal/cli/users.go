@@ -16,10 +16,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/wire/api"
-	"github.com/notifyq/notifyq/users"
 )
 
 func usersCommand() command {
@@ -113,9 +111,9 @@ func (u userKey) arguments() string {
 }
 
 // searchUsers returns up to limit users, and whether there are more. An empty term matches all.
-func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) (found []users.UserSummary, more bool, err error) {
+func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) (found []person.UserSummary, more bool, err error) {
 	for cursor := ""; ; {
-		var page users.UserPage
+		var page person.UserPage
 		if size := min(limit-len(found), maxPage); term == "" {
 			_, err = s.get(ctx, "/users"+queryOf("tenant", tenant.name, "cursor", cursor, "limit", strconv.Itoa(size)), &page)
 		} else {
@@ -204,7 +202,7 @@ func (s *session) listUsers(ctx context.Context, term string, tenant *tenantChoi
 		defer s.warn("More users match. Use a higher -limit to list them.")
 	}
 	header := []column{{name: "ID"}, {name: "TENANT", minWidth: 12}, {name: "NAME", minWidth: 12}, {name: "ADDRESSES", minWidth: 20}, {name: "DEVICES"}}
-	return printItems(s, list, "No users found. "+needsTenantsScope+".", header, func(u *users.UserSummary) []string {
+	return printItems(s, list, "No users found. "+needsTenantsScope+".", header, func(u *person.UserSummary) []string {
 		var addresses []string
 		for _, k := range u.Contacts {
 			if !k.Device {
@@ -215,7 +213,7 @@ func (s *session) listUsers(ctx context.Context, term string, tenant *tenantChoi
 	})
 }
 
-func nameOf(u *users.UserSummary) string {
+func nameOf(u *person.UserSummary) string {
 	if u.Erasing {
 		return "(erasure is incomplete)"
 	}
@@ -223,9 +221,9 @@ func nameOf(u *users.UserSummary) string {
 }
 
 // profile returns a user with up to limit notices.
-func (s *session) profile(ctx context.Context, u userKey, limit int) (p users.Profile, err error) {
+func (s *session) profile(ctx context.Context, u userKey, limit int) (p person.Profile, err error) {
 	for {
-		var page users.Profile
+		var page person.Profile
 		_, err = s.get(ctx, u.path("explain", "cursor", p.NextCursor, "limit", strconv.Itoa(min(limit-len(p.Notices), 50))), &page)
 		page.Notices = slices.Insert(page.Notices, 0, p.Notices...)
 		if p = page; err != nil || p.NextCursor == "" || len(p.Notices) >= limit {
@@ -247,7 +245,7 @@ func (s *session) showUser(ctx context.Context, u userKey, limit int) error {
 	return nil
 }
 
-func (s *session) printProfile(p *users.Profile) {
+func (s *session) printProfile(p *person.Profile) {
 	u := userKey{p.User.Tenant, p.User.ID}
 	if len(p.Notices) == 0 {
 		s.println("User " + u.String() + " has no notices. The application has sent none, or they were deleted after their retention period.")
@@ -257,7 +255,7 @@ func (s *session) printProfile(p *users.Profile) {
 		s.println(n.Key + " (" + cmp.Or(n.Category, "no category") + "), " + s.clock(n.At))
 		for _, o := range n.Outcomes {
 			status, line := o.Status, string(o.Channel)
-			if diagnose.Undelivered(o.Code) {
+			if person.Undelivered(&o) {
 				status += " (" + o.Code + ")"
 			}
 			if o.Fallback {
@@ -278,7 +276,7 @@ func (s *session) printProfile(p *users.Profile) {
 	}
 }
 
-func (s *session) userFacts(p *users.Profile) []string {
+func (s *session) userFacts(p *person.Profile) []string {
 	u := &p.User
 	facts := []string{"User", userKey{u.Tenant, u.ID}.String(), "Name", nameOf(u), "Locale", u.Locale, "Time zone", u.TimeZone}
 	for _, k := range u.Contacts {
@@ -288,7 +286,7 @@ func (s *session) userFacts(p *users.Profile) []string {
 		facts = append(facts, string(k.Channel), k.Address)
 	}
 	for _, c := range p.Preferences {
-		text := c.Category + " by " + string(c.Channel) + ". " + person.Origin(c.Source, c.WholeCategory, c.WholeChannel)
+		text := c.Category + " by " + string(c.Channel) + ". " + person.Origin(c)
 		if !c.ChangedAt.IsZero() {
 			text += ", " + s.clock(c.ChangedAt)
 		}

@@ -1,9 +1,11 @@
-// Package person has stored users as the console shows them. The console must not import package users, because every program
-// with a console would then link users and templates. Package users therefore implements [Directory].
+// Package person declares what is known about a stored user. Package users exports these types, and the HTTP API, the CLI and
+// the console show them. They are here so that the console does not link package users. The comments of the aliases
+// in that package repeat the fields, for go doc.
 package person
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"time"
 
@@ -12,75 +14,82 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// Directory is a users.Client, as the console uses it.
-type Directory interface {
-	// LocateUser returns the user with a [User.Ref], in any tenant.
-	LocateUser(ctx context.Context, ref uuid.UUID) (tenant, id string, err error)
-	// FindUsers returns a page of users. A nil tenant means all tenants, and an empty search means all users.
-	FindUsers(ctx context.Context, tenant *string, search, cursor string) (found []User, next string, err error)
-	ExplainUser(ctx context.Context, tenant, id, cursor string) (Profile, error)
-	// RevealUser only writes the audit entry.
-	RevealUser(ctx context.Context, tenant, id string, op notifyq.Operation) error
-	ExportUser(ctx context.Context, tenant, id string, w io.Writer, op notifyq.Operation) error
-	EraseUser(ctx context.Context, tenant, id string, op notifyq.Operation) (notifyq.Erased, error)
+// ListParams selects users. The zero value selects the first 50 of the client's tenant.
+type ListParams struct {
+	// Search is a user's ID, or a current or past address or device token.
+	Search string
+	// AllTenants includes every tenant. A client from ForTenant refuses it.
+	AllTenants bool
+	// Limit is at most 1,000.
+	Limit int
+	// Cursor is the NextCursor of the previous page.
+	Cursor string
 }
 
-// User is a users.UserSummary.
-type User struct {
-	Ref                                uuid.UUID // a random ID that stands for the user in URLs
-	Tenant, ID, Name, Locale, TimeZone string
-	Erasing                            bool
-	Contacts                           []Contact
+// UserPage is a page of users, ordered by tenant and ID.
+type UserPage struct {
+	_          struct{}      `additionalProperties:"true"`
+	Items      []UserSummary `json:"items" nullable:"false"`
+	NextCursor string        `json:"nextCursor,omitempty" doc:"Absent on the last page"`
 }
 
-// Contact is a users.Contact.
+// UserSummary is a user with their addresses and devices.
+type UserSummary struct {
+	_        struct{}  `additionalProperties:"true"`
+	Tenant   string    `json:"tenant" doc:"Empty for the default tenant"`
+	ID       string    `json:"id"`
+	Name     string    `json:"name"`
+	Locale   string    `json:"locale"`
+	TimeZone string    `json:"timeZone"`
+	Erasing  bool      `json:"erasing" doc:"An erasure has begun, and must be repeated to finish"`
+	Contacts []Contact `json:"contacts" nullable:"false"`
+
+	ref uuid.UUID
+}
+
+// Ref returns the field for the random ID that stands for u in the console's URLs.
+func Ref(u *UserSummary) *uuid.UUID { return &u.ref }
+
+// Contact is an address or a device.
 type Contact struct {
-	Channel      notifyq.Channel
-	Address      string
-	Device, Dead bool
-	RegisteredAt time.Time
+	_            struct{}        `additionalProperties:"true"`
+	Channel      notifyq.Channel `json:"channel"`
+	Address      string          `json:"address" doc:"For a device, its token or endpoint"`
+	Device       bool            `json:"device"`
+	Dead         bool            `json:"dead" doc:"Its provider has reported the device as unregistered"`
+	RegisteredAt time.Time       `json:"registeredAt"`
+	RemovedAt    time.Time       `json:"removedAt,omitzero" required:"false" doc:"Only in an export"`
+	Subscription json.RawMessage `json:"subscription,omitempty" doc:"Only in an export"`
 }
 
-// Profile is a users.Profile.
+// ExplainParams selects a page of a user's notices.
+type ExplainParams struct {
+	// Limit is at most 50, and defaults to 10.
+	Limit int
+	// Cursor is the NextCursor of the previous page.
+	Cursor string
+}
+
+// Profile says what a user can receive, and what became of their notices.
 type Profile struct {
-	User        User
-	Preferences []Choice
-	Blocks      []Block
-	Notices     []Notice
-	NextCursor  string
+	_           struct{}       `additionalProperties:"true"`
+	User        UserSummary    `json:"user"`
+	Preferences []Choice       `json:"preferences" nullable:"false" doc:"One for each channel of each category"`
+	Blocks      []Block        `json:"blocks" nullable:"false"`
+	Notices     []NoticeRecord `json:"notices" nullable:"false" doc:"Newest first. Scheduled inbox items that exceed a third of the first page come last"`
+	NextCursor  string         `json:"nextCursor,omitempty" doc:"Selects older notices. Absent on the last page"`
 }
 
-// Choice is a users.Choice.
+// Choice is a preference with its origin.
 type Choice struct {
-	Category  string
-	Channel   notifyq.Channel
-	Enabled   bool
-	Origin    string // see [Origin]
-	ChangedAt time.Time
-}
-
-// Block is a users.Block.
-type Block struct {
-	Channel              notifyq.Channel
-	Address, Category    string
-	Reason               notifyq.SuppressionReason
-	AllTenants           bool
-	CreatedAt, ExpiresAt time.Time
-}
-
-// Notice is a users.NoticeRecord.
-type Notice struct {
-	Key, Category   string
-	At, RetractedAt time.Time
-	Outcomes        []Outcome
-}
-
-// Outcome is a users.Outcome.
-type Outcome struct {
-	Channel                       notifyq.Channel
-	Status, Code, Text, Recipient string
-	JobID                         uuid.UUID
-	Fallback                      bool
+	_             struct{}        `additionalProperties:"true"`
+	Category      string          `json:"category"`
+	Channel       notifyq.Channel `json:"channel"`
+	Enabled       bool            `json:"enabled"`
+	Source        string          `json:"source" doc:"default, essential, api, import, token, page, link, address or unknown"`
+	ChangedAt     time.Time       `json:"changedAt,omitzero" required:"false"`
+	WholeChannel  bool            `json:"wholeChannel" doc:"The choice was made for all categories of the channel"`
+	WholeCategory bool            `json:"wholeCategory,omitempty" doc:"The choice was made for all channels of the category"`
 }
 
 var sources = map[string]string{
@@ -88,19 +97,72 @@ var sources = map[string]string{
 	"page": "Set on the preference page", "link": "Set with an unsubscribe link", "address": "An address was unsubscribed",
 }
 
-// Origin describes the source of a users.Choice, for the console and the CLI.
-func Origin(source string, wholeCategory, wholeChannel bool) string {
-	text, ok := sources[source]
+// Origin describes the source of c.
+func Origin(c Choice) string {
+	text, ok := sources[c.Source]
 	if !ok {
 		text = "Set in an unknown way"
 	}
-	if wholeCategory {
+	if c.WholeCategory {
 		text += ", for the whole category"
 	}
-	if wholeChannel {
+	if c.WholeChannel {
 		text += ", for the whole channel"
 	}
 	return text
+}
+
+// Block is an entry of the suppression list for one of the user's contacts.
+type Block struct {
+	_          struct{}                  `additionalProperties:"true"`
+	Channel    notifyq.Channel           `json:"channel"`
+	Address    string                    `json:"address"`
+	Reason     notifyq.SuppressionReason `json:"type"`
+	Category   string                    `json:"category" doc:"Empty for all categories"`
+	AllTenants bool                      `json:"allTenants"`
+	CreatedAt  time.Time                 `json:"createdAt"`
+	ExpiresAt  time.Time                 `json:"expiresAt,omitzero" required:"false"`
+}
+
+// NoticeRecord is one of a user's notices, or a job that the application has scheduled for the user itself.
+type NoticeRecord struct {
+	_           struct{}  `additionalProperties:"true"`
+	Key         string    `json:"idempotencyKey"`
+	Category    string    `json:"category"`
+	At          time.Time `json:"at" doc:"When it was stored, or when its scheduled inbox item is due"`
+	RetractedAt time.Time `json:"retractedAt,omitzero" required:"false"`
+	Outcomes    []Outcome `json:"outcomes" nullable:"false" doc:"One for each job, inbox item and skipped channel"`
+}
+
+// Outcome is what became of a notice on one channel or device.
+type Outcome struct {
+	_         struct{}        `additionalProperties:"true"`
+	Channel   notifyq.Channel `json:"channel"`
+	Status    string          `json:"status" doc:"A job's status, SKIPPED, or UNKNOWN if the outcome is not stored"`
+	Code      string          `json:"code" doc:"A job's main cause, an inbox item's state, or why the channel was skipped. Future versions may add codes"`
+	Text      string          `json:"text" doc:"Human-readable description"`
+	JobID     uuid.UUID       `json:"jobId,omitzero" required:"false" format:"uuid" doc:"For an item that has joined a digest, the digest"`
+	Recipient string          `json:"recipient,omitempty"`
+	Fallback  bool            `json:"fallback"`
+}
+
+// Undelivered reports whether o was sent, but has a bad delivery report.
+func Undelivered(o *Outcome) bool {
+	code := notifyq.CauseCode(o.Code)
+	return code == notifyq.CauseBounced || code == notifyq.CauseDropped || code == notifyq.CauseComplained
+}
+
+// Directory is a users.Client, as the console uses it.
+type Directory interface {
+	In(tenant string) Directory
+	// Locate returns the user whose [Ref] is ref, in any tenant.
+	Locate(ctx context.Context, ref uuid.UUID) (tenant, id string, err error)
+	List(ctx context.Context, p ListParams) (UserPage, error)
+	Explain(ctx context.Context, id string, p ExplainParams) (Profile, error)
+	// Reveal only writes the audit entry.
+	Reveal(ctx context.Context, id string, op notifyq.Operation) error
+	Export(ctx context.Context, id string, w io.Writer, op notifyq.Operation) error
+	Erase(ctx context.Context, id string, op notifyq.Operation) (notifyq.Erased, error)
 }
 
 type defaultTenantKey struct{}
