@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -21,10 +20,10 @@ import (
 // bench holds the state of one run.
 type bench struct {
 	options
-	server  *devdb.Server
-	api     string // path of notifyq-api
-	results []*result
-	pasts   map[string]bool // template databases that were already created
+	server   *devdb.Server
+	binaries string // the directory of notifyq-api and notifyq-worker
+	results  []*result
+	pasts    map[string]bool // template databases that were already created
 }
 
 // result holds the figures of every round of a measurement.
@@ -92,16 +91,15 @@ func (o options) selected() ([]measurement, error) {
 	return out, nil
 }
 
-// prepare builds notifyq-api if a selected measurement needs it.
+// prepare builds the binaries if a selected measurement needs them.
 func (b *bench) prepare(ctx context.Context, folder string, selected []measurement) error {
-	if !slices.Contains(names(selected), "http") {
+	if !slices.Contains(names(selected), "http") && !slices.Contains(names(selected), "idle") {
 		return nil
 	}
-	if dir := os.Getenv("NOTIFYQ_TEST_BINARIES"); dir != "" {
-		b.api = filepath.Join(dir, "notifyq-api")
+	if b.binaries = os.Getenv("NOTIFYQ_TEST_BINARIES"); b.binaries != "" {
 		return nil
 	}
-	b.api = filepath.Join(folder, "notifyq-api")
+	b.binaries = folder
 	return binaries.Build(ctx, folder)
 }
 
@@ -148,7 +146,7 @@ func (b *bench) contend(ctx context.Context, m measurement, c contender) (f figu
 		err = errors.Join(err, dropped)
 	}()
 	t := c.task
-	t.DSN, t.Binary = b.dsn(name), b.api
+	t.DSN, t.Binaries = b.dsn(name), b.binaries
 	if b.profiles != "" && t.build == "" {
 		t.Profile = profilePath(b.profiles, m, c)
 	}
@@ -160,7 +158,7 @@ func (b *bench) contend(ctx context.Context, m measurement, c contender) (f figu
 func runWithServers(ctx context.Context, t task) (figures, error) {
 	out := figures{}
 	if t.Far {
-		proxy, dsn, err := startProxy(ctx, t.DSN)
+		proxy, dsn, err := startProxy(ctx, t.DSN, farDelay, &roundTrips{})
 		if err != nil {
 			return nil, err
 		}
@@ -170,7 +168,7 @@ func runWithServers(ctx context.Context, t task) (figures, error) {
 			return nil, err
 		}
 	}
-	sink := &mailSink{articles: t.Articles}
+	sink := newMailSink(t)
 	if t.SMTP {
 		relay, err := startRelay(ctx, false, 0, sink.receive)
 		if err != nil {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -110,10 +109,8 @@ func (a *audience) noticeRequest(ctx context.Context, t task) *http.Request {
 	n := news(rand.Text(), t)
 	to, _ := json.Marshal(a.ids) // strings cannot fail
 	text := fmt.Appendf(nil, `{"idempotencyKey":%q,"category":%q,"to":%s,"data":%s`, n.Key, n.Category, to, n.Data)
-	if t.PDFBytes > 0 {
-		pdf := make([]byte, t.PDFBytes)
-		_, _ = rand.Read(pdf[copy(pdf, "%PDF-1.7\n"):])
-		text = fmt.Appendf(text, `,"extra":{"EMAIL":{"attachments":[{"name":"news.pdf","content":"%s"}]}}`, base64.StdEncoding.EncodeToString(pdf))
+	if extra := n.Extra[notifyq.ChannelEmail]; extra != nil {
+		text = fmt.Appendf(text, `,"extra":{"EMAIL":%s}`, extra)
 	}
 	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/notices", bytes.NewReader(append(text, '}')))
 	r.Header.Set("Content-Type", "application/json")

@@ -36,7 +36,8 @@ type task struct {
 	Lasting      time.Duration `json:",omitempty"`
 	Finished     int           `json:",omitempty"` // preexisting finished jobs
 	Tomorrow     int           `json:",omitempty"` // jobs that are due tomorrow
-	Binary       string        `json:",omitempty"` // notifyq-api
+	Binaries     string        `json:",omitempty"` // the directory of notifyq-api and notifyq-worker
+	ScrapeEvery  time.Duration `json:",omitempty"` // 0: nobody reads the metrics
 	Profile      string        `json:",omitempty"` // the file for the CPU profile
 	Far          bool          `json:",omitempty"` // the database is behind the proxy
 
@@ -49,6 +50,8 @@ type task struct {
 	Scheduling   bool `json:",omitempty"` // scheduling is timed as well as sending
 	SMTP         bool `json:",omitempty"` // the task needs the SMTP sink
 	SMTPPort     int  `json:",omitempty"`
+
+	Feature string `json:",omitempty"` // the name of one that the mailing turns on
 
 	// Worker settings. 0 selects the high-throughput value.
 	Concurrency int `json:",omitempty"`
@@ -75,6 +78,8 @@ func children() map[string]func(context.Context, task) (figures, error) {
 		"notifyq schedule":    scheduleNotifyq,
 		"notifyq latency":     latencyNotifyq,
 		"notifyq idle":        idleNotifyq,
+		"binaries idle":       idleBinaries,
+		"river idle":          idleRiver,
 		"notifyq smtp":        smtpNotifyq,
 		"plain smtp":          smtpPlain,
 		"notifyq http":        loadHTTP,

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,7 +34,7 @@ func loadHTTP(ctx context.Context, t task) (figures, error) {
 	if _, err := settle(ctx, q.pool, t, ""); err != nil {
 		return nil, err
 	}
-	api, err := startAPI(ctx, t)
+	api, err := startBinary(ctx, t, "notifyq-api")
 	if err != nil {
 		return nil, err
 	}
@@ -62,21 +63,22 @@ func loadHTTP(ctx context.Context, t task) (figures, error) {
 	return out, api.stop()
 }
 
-// apiProcess is a notifyq-api process that listens on loopback and requires no API key.
-type apiProcess struct {
+// process is notifyq-api or notifyq-worker. It listens on loopback and requires no API key.
+type process struct {
 	base string
 	cmd  *exec.Cmd
 }
 
-func startAPI(ctx context.Context, t task) (*apiProcess, error) {
+func startBinary(ctx context.Context, t task, name string, settings ...string) (*process, error) {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
 	port := listener.Addr().(*net.TCPAddr).Port
 	_ = listener.Close()
-	a := &apiProcess{base: "http://127.0.0.1:" + strconv.Itoa(port), cmd: exec.CommandContext(ctx, t.Binary)}
+	a := &process{base: "http://127.0.0.1:" + strconv.Itoa(port), cmd: exec.CommandContext(ctx, filepath.Join(t.Binaries, name))}
 	a.cmd.Env = append(os.Environ(), "DATABASE_URL="+t.DSN, "PORT="+strconv.Itoa(port), "LOG_LEVEL=error")
+	a.cmd.Env = append(a.cmd.Env, settings...)
 	a.cmd.Stderr = os.Stderr
 	if err := a.cmd.Start(); err != nil {
 		return nil, err
@@ -88,16 +90,16 @@ func startAPI(ctx context.Context, t task) (*apiProcess, error) {
 			return a, nil
 		}
 	}
-	return nil, fmt.Errorf("notifyq-api did not become ready: %w", err)
+	return nil, fmt.Errorf("%s did not become ready: %w", name, err)
 }
 
-func (a *apiProcess) stop() error {
+func (a *process) stop() error {
 	_ = a.cmd.Process.Signal(syscall.SIGTERM)
 	return a.cmd.Wait()
 }
 
 // resident returns the process's resident memory in MB.
-func (a *apiProcess) resident() float64 {
+func (a *process) resident() float64 {
 	kB := strings.TrimSuffix(field(fmt.Sprintf("/proc/%d/status", a.cmd.Process.Pid), "VmRSS"), " kB")
 	n, _ := strconv.ParseFloat(kB, 64)
 	return n / 1024
@@ -105,7 +107,7 @@ func (a *apiProcess) resident() float64 {
 
 // load is the HTTP load generator.
 type load struct {
-	api    *apiProcess
+	api    *process
 	t      task
 	client *http.Client
 	mu     sync.Mutex

@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	mailConnections = 20
-	cpuPerMail      = "CPU ms/mail"
+	mailConnections   = 20
+	cpuPerMail        = "CPU ms/mail"
+	notifyAllocations = "allocations/scheduled"
 )
 
 // mailings returns the measurements of the whole path, from Notify to the provider.
@@ -36,9 +37,19 @@ func mailings(o options) []measurement {
 			targets:    []target{{to: "river", atLeast: 1}},
 		},
 		{
-			name: "mail", what: "drain of small templated mails to SMTP", figure: "mails/s",
-			contenders: both("mailing", task{Jobs: o.n(20_000, 200)}),
-			targets:    []target{{to: "river", atLeast: 2}},
+			name: "mail", what: "small templated mails, scheduled and sent", figure: "mails/s",
+			contenders: both("mailing", task{Jobs: o.n(20_000, 200), Scheduling: true}),
+			targets:    []target{{to: "river", atLeast: 1}, {to: "river", figure: "sent/s", atLeast: 1.5}},
+		},
+		{
+			name: "pdf", what: "small mails with the same 1 MB PDF, scheduled and sent", figure: "mails/s",
+			contenders: both("mailing", task{Jobs: o.n(1000, 20), PDFBytes: 1_000_000, Scheduling: true}),
+			targets:    []target{{to: "river", atLeast: 1.5}},
+		},
+		{
+			name: "text", what: "the newsletter with a text part that is derived from its HTML, scheduled and sent", figure: "mails/s",
+			contenders: both("mailing", task{Jobs: o.n(4000, 100), Articles: 40, ArticleBytes: 1000, Scheduling: true, Feature: textFeature}),
+			targets:    []target{{to: "river", atLeast: 1.5}},
 		},
 		{
 			name: "variables", what: "drain of a notice with over 1 KB of variables to SMTP, from a far database", figure: "mails/s",
@@ -122,10 +133,12 @@ func measureMailing(ctx context.Context, t task, app *mailer) (figures, error) {
 	}
 	m.start(ctx)
 	if t.Scheduling {
+		before := allocations()
 		if err := app.scheduleAll(ctx); err != nil {
 			return nil, err
 		}
 		out["scheduled/s"] = float64(t.Jobs) / time.Since(m.began).Seconds()
+		out[notifyAllocations] = float64(allocations()-before) / float64(t.Jobs)
 	}
 	began := time.Now()
 	stop, err := app.start(ctx)

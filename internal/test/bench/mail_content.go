@@ -2,14 +2,21 @@ package main
 
 import (
 	"bytes"
+	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
+	"mime"
+	"mime/multipart"
 	"mime/quotedprintable"
 	"net/mail"
+	"net/textproto"
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/notifyq/notifyq/users"
 )
 
 const (
@@ -34,6 +41,22 @@ func mailHTML() string {
 		strings.Repeat(`<p style="margin:0 0 16px;color:#333333">`+prose(200)+"</p>\n", 20) +
 		"{{range .Data.Articles}}<h2>{{.Title}}</h2>\n<p>{{.Body}}</p>\n{{end}}" +
 		`{{with .UnsubscribeURL}}<a href="{{.}}">Unsubscribe</a>{{end}}</body></html>`
+}
+
+// mailText returns the template with which River's worker gets the text that notifyq derives from mailHTML.
+func mailText() string {
+	return "Hello {{.User.Name}},\n\n" + strings.Repeat(prose(200)+"\n\n", 20) +
+		"{{range .Data.Articles}}{{.Title}}\n\n{{.Body}}\n\n{{end}}" +
+		"{{with .UnsubscribeURL}}Unsubscribe ({{.}}){{end}}"
+}
+
+const pdfName = "news.pdf"
+
+// newPDF returns a different file each time, which cannot be compressed.
+func newPDF(size int) []byte {
+	pdf := make([]byte, size)
+	_, _ = rand.Read(pdf[copy(pdf, "%PDF-1.7\n"):])
+	return pdf
 }
 
 func prose(size int) string {
@@ -63,13 +86,21 @@ const mailsScheduled = "mails scheduled"
 
 // mailSink checks that each user gets one mail. It reads the content of one mail in 50.
 type mailSink struct {
-	articles int
+	articles, pdfBytes int
+	text               bool // is derived from the HTML
+	sensitive          bool // the mail has no unsubscribe link
 
 	mu         sync.Mutex
 	mails      int
 	recipients map[string]bool
 	links      map[string]bool
 	err        error
+}
+
+func newMailSink(t task) *mailSink {
+	var n users.Notice
+	apply(featureOf(t).notice, &n)
+	return &mailSink{articles: t.Articles, pdfBytes: t.PDFBytes, text: t.Feature == textFeature, sensitive: n.Sensitive}
 }
 
 func (s *mailSink) receive(to string, data []byte) {
@@ -92,24 +123,64 @@ func (s *mailSink) checkContent(to string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	decoded, err := io.ReadAll(quotedprintable.NewReader(m.Body))
-	html := string(decoded)
+	parts := map[string]string{}
+	err = readParts(textproto.MIMEHeader(m.Header), m.Body, parts)
+	html := parts["text/html"]
 	name := userName(userNumber(to))
 	link := strings.Trim(m.Header.Get("List-Unsubscribe"), "<>")
 	switch {
 	case err != nil:
 		return err
-	case !strings.HasPrefix(m.Header.Get("Content-Type"), "text/html") || m.Header.Get("Content-Transfer-Encoding") != "quoted-printable":
-		return errors.New("is not one part of quoted-printable HTML")
+	case html == "":
+		return errors.New("has no quoted-printable HTML")
 	case m.Header.Get("Subject") != mailSubject+name || !strings.Contains(html, "Hello "+name+","):
 		return errors.New("lacks the user's name")
-	case !strings.HasPrefix(link, siteURL) || !strings.Contains(html, link) || s.links[link]:
+	case !s.sensitive && (!strings.HasPrefix(link, siteURL) || !strings.Contains(html, link) || s.links[link]):
 		return errors.New("lacks its own unsubscribe link")
 	case strings.Count(html, "<h2>Article ") != s.articles:
 		return fmt.Errorf("does not have %d articles", s.articles)
+	case len(parts["application/pdf"]) != s.pdfBytes:
+		return fmt.Errorf("does not have a PDF of %d bytes", s.pdfBytes)
+	}
+	text := parts["text/plain"]
+	if s.text && (!strings.HasPrefix(text, "Hello "+name+",") || !strings.Contains(text, link) || strings.Count(text, "Article ") != s.articles) {
+		return errors.New("lacks the text of its HTML")
 	}
 	s.links[link] = true
 	return nil
+}
+
+// readParts decodes the encoded parts of a MIME entity into found, by media type.
+func readParts(header textproto.MIMEHeader, body io.Reader, found map[string]string) error {
+	mediaType, parameters, err := mime.ParseMediaType(header.Get("Content-Type"))
+	if err != nil {
+		return err
+	}
+	switch header.Get("Content-Transfer-Encoding") {
+	case "quoted-printable":
+		body = quotedprintable.NewReader(body)
+	case "base64":
+		body = base64.NewDecoder(base64.StdEncoding, body)
+	default:
+		return readMultipart(multipart.NewReader(body, parameters["boundary"]), found)
+	}
+	decoded, err := io.ReadAll(body)
+	found[mediaType] = string(decoded)
+	return err
+}
+
+func readMultipart(parts *multipart.Reader, found map[string]string) error {
+	for {
+		part, err := parts.NextRawPart()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if err := readParts(part.Header, part, found); err != nil {
+			return err
+		}
+	}
 }
 
 func (s *mailSink) verify(want int) error {

@@ -69,7 +69,7 @@ func names(all []measurement) []string {
 
 // measurements returns all measurements in the order in which they run.
 func measurements(o options) []measurement {
-	return slices.Concat(mailings(o), notifyCalls(o), inTransactions(o), drains(o), schedules(o), lives(o), smtpCampaigns(o),
+	return slices.Concat(mailings(o), featureCosts(o), notifyCalls(o), inTransactions(o), drains(o), schedules(o), lives(o), smtpCampaigns(o),
 		[]measurement{realisticDrain(o), lists(o), inboxes(o)})
 }
 
@@ -158,11 +158,7 @@ func lives(o options) []measurement {
 			},
 			targets: []target{{to: "river", atLeast: 2}, {to: "river", figure: "p50 ms", atLeast: 1}},
 		},
-		{
-			name: "idle", what: "resources used by an idle worker in one minute", figure: "CPU %", least: true, atMost: 1,
-			contenders: []contender{{"notifyq", task{Do: "notifyq idle", Lasting: o.lasting(time.Minute, 3*time.Second)}}},
-			targets:    []target{{figure: "CPU %", atMost: 1}, {figure: "WAL bytes", atMost: 0}, {figure: "transaction ids", atMost: 0}},
-		},
+		idleCosts(o),
 		{
 			name: "http", what: "HTTP API with 64 connections, sharing the CPU with the load generator and the database", figure: "POST/s", atMost: 1,
 			contenders: []contender{{"notifyq-api", task{Do: "notifyq http", Clients: 64, Jobs: o.n(1_000_000, 3000), Lasting: o.lasting(10*time.Second, time.Second)}}},

@@ -15,8 +15,8 @@ import (
 
 const farDelay = time.Millisecond
 
-// startProxy adds farDelay to each round trip to a database. It returns the DSN that leads through the proxy.
-func startProxy(ctx context.Context, dsn string) (net.Listener, string, error) {
+// startProxy adds a delay to each round trip to a database, and counts them. It returns the DSN that leads through the proxy.
+func startProxy(ctx context.Context, dsn string, delay time.Duration, counter *roundTrips) (net.Listener, string, error) {
 	u, err := url.Parse(dsn)
 	if err != nil {
 		return nil, "", err
@@ -27,9 +27,9 @@ func startProxy(ctx context.Context, dsn string) (net.Listener, string, error) {
 	}
 	database := u.Host
 	go acceptAll(ln, func(client net.Conn) {
-		client = delayWrites(client, farDelay)
+		client = delayWrites(client, delay)
 		defer client.Close()
-		server, err := new(net.Dialer).DialContext(ctx, "tcp", database)
+		server, err := counter.dial(ctx, "tcp", database)
 		if err != nil {
 			return
 		}
@@ -108,7 +108,10 @@ func (c delayedConn) Close() error {
 }
 
 // roundTrips counts how often its connections write after they have read a reply. A pipeline therefore counts once.
-type roundTrips struct{ atomic.Int64 }
+type roundTrips struct {
+	atomic.Int64
+	received atomic.Int64 // bytes, without those of TCP
+}
 
 func (r *roundTrips) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -135,6 +138,7 @@ func (c *countedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
 		c.waiting.Store(false)
+		c.trips.received.Add(int64(n))
 	}
 	return n, err
 }

@@ -48,6 +48,7 @@ func openPool(ctx context.Context, t task) (*pgxpool.Pool, error) {
 		return nil, err
 	}
 	cfg.MaxConns = 20
+	apply(featureOf(t).pool, cfg)
 	if t.roundTrips != nil {
 		cfg.ConnConfig.DialFunc = t.roundTrips.dial
 	}

@@ -38,21 +38,29 @@ func (q *queue) setRules(ctx context.Context, t task) error {
 			return err
 		}
 	}
-	limits := notifyq.TenantLimits{
-		RatePerSecond: 10_000, Backlog: 1_000_000, Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1_000_000}},
-	}
 	for i := 0; t.TenantLimits && i < t.Tenants; i++ {
-		if err := q.client.Limits().Set(ctx, fmt.Sprintf("tenant-%d", i), limits, notifyq.Operation{}); err != nil {
+		if err := q.client.Limits().Set(ctx, fmt.Sprintf("tenant-%d", i), unreachedLimits(), notifyq.Operation{}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// setPolicy stores the policy of gated jobs. Its quiet hours are checked for every job, but delay none.
-func (q *queue) setPolicy(ctx context.Context) error {
+func unreachedLimits() notifyq.TenantLimits {
+	return notifyq.TenantLimits{
+		RatePerSecond: 10_000, Backlog: 1_000_000, Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1_000_000}},
+	}
+}
+
+// distantQuietHours are checked for every job, but delay none.
+func distantQuietHours() []notifyq.QuietHours {
 	later := time.Now().AddDate(0, 0, 3).Weekday()
-	policy := notifyq.Policy{TimeZone: "UTC", QuietHours: []notifyq.QuietHours{{From: "21:00", Until: "08:00", Days: []time.Weekday{later}}}}
+	return []notifyq.QuietHours{{From: "21:00", Until: "08:00", Days: []time.Weekday{later}}}
+}
+
+// setPolicy stores the policy of gated jobs.
+func (q *queue) setPolicy(ctx context.Context) error {
+	policy := notifyq.Policy{TimeZone: "UTC", QuietHours: distantQuietHours()}
 	return q.client.Policies().Set(ctx, "marketing", policy, notifyq.Operation{})
 }
 

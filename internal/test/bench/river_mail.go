@@ -1,12 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
 	"html/template"
+	texttemplate "text/template"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -26,6 +28,8 @@ type mailWorker struct {
 	river.WorkerDefaults[mailArgs]
 	pool        *pgxpool.Pool
 	html        *template.Template
+	text        *texttemplate.Template // may be nil
+	pdf         []byte                 // may be nil
 	variables   variables
 	connections chan *mail.Client
 	sent        sentFunc
@@ -77,6 +81,14 @@ func (w *mailWorker) send(ctx context.Context, address string, view *mailView) e
 	if err := errors.Join(m.From(smtpSender), m.To(address), m.SetBodyHTMLTemplate(w.html, view)); err != nil {
 		return err
 	}
+	if w.text != nil {
+		if err := m.AddAlternativeTextTemplate(w.text, view); err != nil {
+			return err
+		}
+	}
+	if w.pdf != nil {
+		m.AttachReadSeeker(pdfName, bytes.NewReader(w.pdf))
+	}
 	return conn.Send(m)
 }
 
@@ -99,6 +111,12 @@ func openRiverMailer(ctx context.Context, t task, sent sentFunc) (*mailer, error
 	w := &mailWorker{
 		html: template.Must(template.New("").Parse(mailHTML())), variables: newVariables("news", t),
 		connections: make(chan *mail.Client, mailConnections), sent: sent,
+	}
+	if t.Feature == textFeature {
+		w.text = texttemplate.Must(texttemplate.New("").Parse(mailText()))
+	}
+	if t.PDFBytes > 0 {
+		w.pdf = newPDF(t.PDFBytes)
 	}
 	t.Untuned = true // the default cooldown allows 20,000 jobs/s, with fewer and larger fetches
 	pool, client, err := openRiver(ctx, t, w)

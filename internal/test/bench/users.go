@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq"
+	notifyqmessage "github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/providers/smtp"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -19,25 +20,35 @@ import (
 // audience is a queue with stored users, and a category "news" with templates and unsubscribe links.
 type audience struct {
 	*queue
+	root   *users.Client
 	people *users.Client // restricted to the users' tenant, if they have one
 	attach func(*notifyq.WorkerConfig)
 	ids    []string
 }
 
-const usersPerCall = 1000
+const (
+	usersPerCall   = 1000
+	audienceTenant = "acme"
+)
 
 func openAudience(ctx context.Context, t task, size int, channel notifyq.Channel, cfg notifyq.ClientConfig) (*audience, error) {
 	q, err := openQueue(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	set, err := templates.New(templates.Config{FS: fstest.MapFS{
-		"news/email.tmpl": {Data: []byte(`{{define "subject"}}` + mailSubject + `{{.User.Name}}{{end}}{{define "html"}}` + mailHTML() + `{{end}}`)},
+	f := featureOf(t)
+	email := `{{define "subject"}}` + mailSubject + `{{.User.Name}}{{end}}{{define "html"}}` + mailHTML() + `{{end}}` + f.parts
+	files := templates.Config{FS: fstest.MapFS{
+		"news/email.tmpl": {Data: []byte(email)},
 		"news/inbox.tmpl": {Data: []byte(`{{define "title"}}News{{end}}{{define "body"}}Read edition {{.Data.Edition}}.{{end}}`)},
-	}})
+		"news/sms.tmpl":   {Data: []byte(`Read edition {{.Data.Edition}}.`)},
+	}}
+	apply(f.templates, &files)
+	set, err := templates.New(files)
 	if err != nil {
 		return nil, err
 	}
+	apply(f.client, &cfg)
 	set.Attach(&cfg)
 	if q.client, err = notifyq.NewClient(q.pool, cfg); err != nil {
 		return nil, err
@@ -46,18 +57,23 @@ func openAudience(ctx context.Context, t task, size int, channel notifyq.Channel
 	if err != nil {
 		return nil, err
 	}
-	a, via := &audience{queue: q, people: people, attach: people.Attach}, []users.Via{{Channel: channel}}
+	a := &audience{queue: q, root: people, people: people, attach: people.Attach}
 	if t.Inbox {
-		a.people, via = people.ForTenant("acme"), append(via, users.Via{Channel: users.Inbox})
+		a.people = people.ForTenant(audienceTenant)
 	}
-	return a, errors.Join(a.putUsers(ctx, size), people.SetCategory(ctx, "news", users.Category{Via: via}),
-		q.client.Policies().Set(ctx, "news", notifyq.Policy{Unsubscribe: true}, notifyq.Operation{}))
+	var via users.Via
+	apply(f.via, &via)
+	return a, errors.Join(a.putUsers(ctx, size, via.Fallback), a.storeRules(ctx, t, channel))
 }
 
-func (a *audience) putUsers(ctx context.Context, size int) error {
+// putUsers gives each user a mailbox, and a number on the fallback channel if there is one.
+func (a *audience) putUsers(ctx context.Context, size int, fallback notifyq.Channel) error {
 	all := make([]users.User, size)
 	for i := range all {
 		all[i] = users.User{ID: userID(i), Name: userName(i), Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: userAddress(i)}}
+		if fallback != "" {
+			all[i].Addresses[fallback] = fmt.Sprintf("+1202%07d", i)
+		}
 		a.ids = append(a.ids, all[i].ID)
 	}
 	for page := range slices.Chunk(all, usersPerCall) {
@@ -86,7 +102,13 @@ func notifyOne(ctx context.Context, people *users.Client, i int) error {
 
 func news(key string, t task) users.Notice {
 	data, _ := json.Marshal(newVariables(key, t)) // strings cannot fail
-	return users.Notice{Key: key, Category: "news", Data: data}
+	n := users.Notice{Key: key, Category: "news", Data: data}
+	if t.PDFBytes > 0 {
+		extra, _ := json.Marshal(notifyqmessage.Email{Attachments: []notifyqmessage.Attachment{{Name: pdfName, Content: newPDF(t.PDFBytes)}}})
+		n.Extra = map[notifyq.Channel]json.RawMessage{notifyq.ChannelEmail: extra}
+	}
+	apply(featureOf(t).notice, &n)
+	return n
 }
 
 // observedSMTP reports the result of each delivery.
@@ -110,7 +132,8 @@ func openNotifyqMailer(ctx context.Context, t task, sent sentFunc) (*mailer, err
 	if err != nil {
 		return nil, err
 	}
-	w, err := a.worker(task{Concurrency: mailConnections, Untuned: true}, observedSMTP{p, sent}, a.attach)
+	w, err := a.worker(task{Concurrency: mailConnections, Untuned: true}, observedSMTP{p, sent},
+		func(cfg *notifyq.WorkerConfig) { apply(featureOf(t).worker, cfg) }, a.attach)
 	return &mailer{
 		pool: a.pool, unfinished: anyJobLeft,
 		scheduleAll: func(ctx context.Context) error { return notify(ctx, a.people, news("news", t), a.ids) },
