@@ -47,6 +47,7 @@ type Config struct {
 // this process. Create it with [New]. Its methods are safe for concurrent use, before or after registration.
 type Collector struct {
 	sampler  *sampler.Sampler
+	shared   bool // the sampler's owner asks for a new sample before each scrape
 	running  *running
 	requests *requests
 	calls    *prometheus.HistogramVec
@@ -63,6 +64,7 @@ func New(cfg Config) (*Collector, error) {
 		sampler: sampler.For(cfg.Client, cfg.Logger), running: &running{}, requests: newRequests(), calls: newCallDurations(),
 		skipped: newSkippedReports(),
 	}
+	_, c.shared = cfg.Client.(*sampler.Sampler)
 	c.parts = []prometheus.Collector{
 		buildInfo(cmp.Or(cfg.Binary, "embedded"), buildinfo.Version()),
 		newQueueCollector(c.sampler), newChannelCollector(c.sampler), newWorkerCollector(c.running),
@@ -77,8 +79,9 @@ func New(cfg Config) (*Collector, error) {
 // Run samples the database until ctx is cancelled. Call it once, in its own goroutine. The queue, channel and outbox
 // metrics are absent until the first sample succeeds.
 //
-// Run pauses for 1 to 30 seconds between samples, longer when the queries are slow. While the database is unavailable,
-// the collector keeps the last sample and reports its age in notifyq_sample_age_seconds.
+// Run takes a sample for each scrape, and otherwise every 30 seconds. Concurrent scrapes share one. Slow queries run less
+// often, so that they use at most 5% of one connection. While the database is unavailable, Run tries again every second.
+// The collector then keeps the last sample, and reports its age in notifyq_sample_age_seconds.
 func (c *Collector) Run(ctx context.Context) { c.sampler.Run(ctx) }
 
 // Describe implements [prometheus.Collector].
@@ -88,8 +91,11 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements [prometheus.Collector]. It never queries the database.
+// Collect implements [prometheus.Collector]. It waits up to 500 ms for a new sample, and otherwise uses the last one.
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
+	if !c.shared {
+		c.sampler.Fresh(context.Background())
+	}
 	for _, part := range c.parts {
 		part.Collect(ch)
 	}

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -129,7 +130,20 @@ func TestClientIsRequired(t *testing.T) {
 	require.Error(t, err)
 }
 
-func TestScrapesDoNotQueryTheDatabase(t *testing.T) {
+func TestAScrapeShowsAJobThatWasJustScheduled(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		src := &source{}
+		m := newMetrics(t, Config{Client: src})
+		go m.Run(t.Context())
+		synctest.Wait()
+		src.stats = sampleStats()
+		require.Contains(t, gather(t, m), `notifyq_jobs{status="pending"} 1`)
+		require.Equal(t, 2, src.queries)
+	})
+}
+
+func TestScrapesDoNotQueryTheDatabaseWithoutRun(t *testing.T) {
 	t.Parallel()
 	src := &source{stats: sampleStats()}
 	m := newMetrics(t, Config{Client: src})

@@ -2,36 +2,113 @@ package sampler
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
 )
 
-func TestPauseGrowsWithSampleDuration(t *testing.T) {
-	t.Parallel()
-	for took, want := range map[time.Duration]time.Duration{
-		0: time.Second, 50 * time.Millisecond: time.Second, 200 * time.Millisecond: 4 * time.Second, 10 * time.Second: 30 * time.Second,
-	} {
-		require.Equal(t, want, pauseAfter(took))
-	}
-}
-
 // slow is a slow source for use with synctest's clock.
 type slow struct {
-	took time.Duration
-	busy time.Duration
+	took    time.Duration
+	err     error
+	busy    time.Duration
+	samples int
 }
 
 func (s *slow) Stats(context.Context) (notifyq.Stats, error) {
 	time.Sleep(s.took)
 	s.busy += s.took
-	return notifyq.Stats{}, nil
+	s.samples++
+	return notifyq.Stats{}, s.err
+}
+
+// started returns a sampler that has finished its first sample and its rest.
+func started(t *testing.T, src *slow) *Sampler {
+	s := For(src, nil)
+	var running sync.WaitGroup
+	running.Go(func() { s.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	time.Sleep(src.took + restAfter(src.took))
+	synctest.Wait()
+	return s
+}
+
+// A distant database makes every sample slow, although its queries are cheap.
+const distant = 200 * time.Millisecond
+
+func TestWithoutScrapesThereAreTwoSamplesAMinute(t *testing.T) {
+	t.Parallel()
+	for _, took := range []time.Duration{time.Millisecond, distant} {
+		synctest.Test(t, func(t *testing.T) {
+			src := &slow{took: took}
+			started(t, src)
+			time.Sleep(10*time.Minute - 10*time.Second)
+			synctest.Wait()
+			require.Equal(t, 20, src.samples, took)
+		})
+	}
+}
+
+func TestConcurrentScrapesShareASample(t *testing.T) {
+	t.Parallel()
+	// Those that arrive during a cheap sample wait for one more, which shows their writes.
+	for took, want := range map[time.Duration]int{10 * time.Millisecond: 2, distant: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			src := &slow{took: took}
+			s, began := started(t, src), time.Now()
+			var scrapes sync.WaitGroup
+			for range 100 {
+				scrapes.Go(func() { assert.False(t, s.Fresh(t.Context()).At.Before(began), took) })
+				time.Sleep(50 * time.Microsecond)
+			}
+			scrapes.Wait()
+			time.Sleep(20 * time.Second)
+			synctest.Wait()
+			require.Equal(t, 1+want, src.samples, took)
+		})
+	}
+}
+
+func TestAScrapeDoesNotWaitLongForASlowDatabase(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		src := &slow{took: time.Millisecond}
+		s := started(t, src)
+		src.took = 5 * time.Second
+		waited := func() time.Duration {
+			began := time.Now()
+			require.NotNil(t, s.Fresh(t.Context()))
+			return time.Since(began)
+		}
+		require.Equal(t, patience, waited())
+		time.Sleep(time.Second)
+		require.Zero(t, waited(), "the sample is overdue")
+		time.Sleep(time.Minute)
+		require.Zero(t, waited(), "samples are known to be slow")
+	})
+}
+
+func TestAFailedSampleIsTriedAgainAfterASecond(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		src := &slow{err: errors.New("unavailable")}
+		s := started(t, src)
+		src.err = nil
+		require.Nil(t, s.Fresh(t.Context()), "a scrape does not wait for a database that is unavailable")
+		time.Sleep(time.Second)
+		synctest.Wait()
+		last, failures := s.Current()
+		require.NotNil(t, last)
+		require.EqualValues(t, 1, failures)
+	})
 }
 
 // The bound holds for any number of readers and any sample cost.
@@ -57,7 +134,7 @@ func TestFreshLimitsDatabaseLoad(t *testing.T) {
 			}
 			s.Run(ctx)
 			readers.Wait()
-			require.LessOrEqual(t, src.busy, minutes*time.Minute/(restFactor+1)+took, took)
+			require.LessOrEqual(t, src.busy, minutes*time.Minute/(cheapRestFactor+1)+took, took)
 			require.Positive(t, src.busy)
 		})
 	}

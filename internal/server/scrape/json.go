@@ -36,8 +36,7 @@ type webhookCounts struct {
 // maxAge limits the age of the values. With a healthy database, a pause and two samples take at most 50 s.
 const maxAge = time.Minute
 
-// serveJSON waits for a new sample when that is cheap, because callers often check a change they just made. Few of
-// them read the Age header, so stale values produce a 503.
+// serveJSON responds to stale values with a 503, because few callers read the Age header.
 func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 	last := h.sampler.Fresh(r.Context())
 	switch {

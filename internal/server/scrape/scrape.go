@@ -53,6 +53,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveJSON(w, r)
 		return
 	}
+	h.sampler.Fresh(r.Context()) // a scrape that only waits does not count towards maxScrapes
 	select {
 	case h.scrapes <- struct{}{}:
 		defer func() { <-h.scrapes }()

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -123,4 +124,21 @@ func TestRefusalsAreProblems(t *testing.T) {
 	require.Contains(t, p.Detail, "Too many scrapes")
 	close(hold)
 	scrapes.Wait()
+}
+
+func TestScrapesThatWaitForASampleAreNotRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		src := &source{}
+		m := newMetrics(t, metrics.Config{Client: src})
+		go m.Run(t.Context())
+		synctest.Wait()
+		src.set(sampleStats(), nil)
+		response := make(chan *httptest.ResponseRecorder)
+		go func() { response <- get(m, "") }()
+		synctest.Wait()
+		require.Empty(t, m.scrapes)
+		require.Contains(t, (<-response).Body.String(), `notifyq_jobs{status="pending"} 1`)
+		require.Equal(t, 2, src.asked)
+	})
 }
