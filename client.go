@@ -71,9 +71,13 @@ type ClientConfig struct {
 	// delivered. Errors are handled as for Payloads. Each subchannel needs its own entry, as it needs its own provider.
 	// The client logs a warning if it has none. An entry may be nil.
 	Recipients map[Channel]func(recipient string) (string, error)
-	// Validate, if set, checks rules that involve several fields. It runs after Recipients and Payloads, with defaults
-	// applied. Errors are handled as for Payloads. Call the providers' remaining checks from it: message.Senders.Check,
-	// ses.CheckRecipient, resend.CheckRecipient, postmark.CheckRecipient or webpush.CheckEndpoint.
+	// ValidateRecipient, if set, checks who gets a notification. It runs after Recipients, and sees every field except Payload.
+	// Errors are handled as for Payloads, but name the Recipient field, so a notice skips only that contact. It can be
+	// ses.CheckRecipient, resend.CheckRecipient or postmark.CheckRecipient.
+	ValidateRecipient func(n Notification) error
+	// Validate, if set, checks rules that involve the payload and other fields, such as message.Senders.Check and
+	// webpush.CheckEndpoint. It runs after Payloads, with defaults applied. Errors are handled as for Payloads. A notice is
+	// then rendered for each of its users, so prefer ValidateRecipient if the payload does not matter.
 	Validate func(n Notification) error
 	// ValidateSender is like Validate and runs after it, but also receives the list that [TenantSenders] stores for the
 	// tenant; see message.Senders.With. stored is nil if there is no list, and may be nil if the payload has no "from".

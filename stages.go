@@ -3,7 +3,7 @@ package notifyq
 // This file has the order in which hooks run. Packages templates and users add stages around the application's hooks, in their
 // Attach methods:
 //
-//	at scheduling     render (templates), ClientConfig.Payloads, ClientConfig.Validate, ClientConfig.ValidateSender
+//	at scheduling     ClientConfig.ValidateRecipient, render (templates), Payloads, Validate, ValidateSender
 //	after the claim   resolve (users), WorkerConfig.Resolve, and then the pre-send checks of Worker.checks
 //	before the call   skip if read (users), WorkerConfig.Prepare, render (users)
 //
@@ -30,7 +30,19 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
-// validate runs the stages at scheduling.
+// validateRecipient runs the first stage at scheduling, for every job.
+func (c *Client) validateRecipient(n Notification) error {
+	if c.cfg.ValidateRecipient == nil {
+		return nil
+	}
+	n.Payload = nil // it has not been rendered
+	if err := c.cfg.ValidateRecipient(n); err != nil {
+		return asInvalid("Recipient", err)
+	}
+	return nil
+}
+
+// validate runs the other stages at scheduling, which the similar jobs of a notice may share.
 func (c *Client) validate(n Notification) (err error) {
 	rendered := n
 	if rendered.Payload, err = c.renderAndCheck(n); err != nil {

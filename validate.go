@@ -61,6 +61,9 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	job.GivenRecipient = n.Recipient
 	job.Recipient = converted
 	n.Recipient = converted
+	if err := c.validateRecipient(n); err != nil {
+		return job, err
+	}
 	job.RecipientKey = c.cfg.RecipientKey(n.Channel, address.Bare(converted))
 	if err := checkRecipient("RecipientKey", n.Channel, job.RecipientKey); err != nil {
 		return store.NewJob{}, err

@@ -99,7 +99,7 @@ type Result struct {
 //
 // Notify checks every recipient, but renders and validates only one job for each channel and locale. It does so for each job if:
 //   - The client has a validator of your own: Validate, ValidateSender, or an entry in Payloads other than a provider's Check.
-//     Pass smtp.Check itself, not a function that calls it.
+//     Pass smtp.Check itself, not a function that calls it, and check recipients in ValidateRecipient.
 //   - The notice is sensitive, its Data has a $contentRef, or the job is for a browser's subscription.
 //
 // A repeated sensitive notice is compared by a hash that is keyed with the user's secret, and that stays for Config.Retention.

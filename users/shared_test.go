@@ -3,7 +3,9 @@ package users_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"runtime"
 	"slices"
 	"strings"
@@ -119,6 +121,26 @@ func TestBuiltInValidatorsSeeEveryRecipientOfANotice(t *testing.T) {
 		}
 	})
 	require.Equal(t, []string{"u0", "u5"}, a.notify(a.newsletter(12)).Unreached)
+}
+
+func TestValidateRecipientSeesEveryJobOfANoticeThatIsRenderedOnce(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	seen := map[string]bool{}
+	renderings := a.countRenderings(func(cfg *notifyq.ClientConfig) {
+		cfg.ValidateRecipient = func(n notifyq.Notification) error {
+			seen[n.User] = n.Payload == nil && n.Category == "news"
+			if n.Recipient == "u0@example.com" || n.Recipient == "u5@example.com" {
+				return errors.New("is blocked")
+			}
+			return nil
+		}
+	})
+	result := a.notify(a.newsletter(12))
+	require.Equal(t, []string{"u0", "u5"}, result.Unreached)
+	require.Len(t, result.Jobs, 10)
+	require.Equal(t, slices.Repeat([]bool{true}, 12), slices.Collect(maps.Values(seen)))
+	require.LessOrEqual(t, *renderings, 3)
 }
 
 func TestAMailThatFailsForOneNameWaitsVisibly(t *testing.T) {

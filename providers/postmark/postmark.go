@@ -94,8 +94,8 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
 func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
-// CheckRecipient rejects an address that is not ASCII before the @, which Postmark does not support. Call it from
-// notifyq.ClientConfig.Validate.
+// CheckRecipient rejects an address that is not ASCII before the @, which Postmark does not support. Use it as
+// notifyq.ClientConfig.ValidateRecipient.
 func CheckRecipient(n notifyq.Notification) error { return limits.CheckRecipient(n.Recipient) }
 
 // Deliver sends one email. See docs/providers/postmark.md for how responses are classified.

@@ -98,8 +98,8 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // DefaultTimeout is one minute, because retrying a slow call can send a duplicate. See notifyq.ProviderConfig.
 func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 
-// CheckRecipient rejects an address that is not ASCII before the @, which SES does not support. Call it from
-// notifyq.ClientConfig.Validate.
+// CheckRecipient rejects an address that is not ASCII before the @, which SES does not support. Use it as
+// notifyq.ClientConfig.ValidateRecipient.
 func CheckRecipient(n notifyq.Notification) error { return limits.CheckRecipient(n.Recipient) }
 
 // Deliver sends one email. See docs/providers/ses.md for how responses are classified.

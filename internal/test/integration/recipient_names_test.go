@@ -82,6 +82,39 @@ func TestValidateSeesTheClientsTenant(t *testing.T) {
 	require.Zero(t, b.count("@notifications"))
 }
 
+func TestValidateRecipientSeesTheConvertedRecipientAndAllowsReplays(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	var blocked string
+	client := b.newClient(b.Pool, notifyq.ClientConfig{
+		Recipients: map[notifyq.Channel]func(string) (string, error){
+			notifyq.ChannelEmail: func(to string) (string, error) { return strings.ToLower(to), nil },
+		},
+		ValidateRecipient: func(n notifyq.Notification) error {
+			if n.Tenant == "acme" && n.Recipient == blocked {
+				return errors.New("is blocked")
+			}
+			return nil
+		},
+	}).ForTenant("acme")
+	n := email("first")
+	n.Recipient = "ANN@example.com"
+	elseSMS(&n)
+	first, err := client.Schedule(t.Context(), n)
+	require.NoError(t, err)
+
+	for field, recipient := range map[string]string{"Recipient": "ann@example.com", "Fallback.Recipient": n.Fallback.Recipient} {
+		blocked, n.IdempotencyKey = recipient, "first"
+		again, err := client.Schedule(t.Context(), n)
+		require.NoError(t, err)
+		require.Equal(t, first.ID, again.ID)
+		n.IdempotencyKey = "second"
+		_, err = client.Schedule(t.Context(), n)
+		requireInvalid(t, err, field)
+	}
+	require.Equal(t, 2, b.count("@notifications"))
+}
+
 func TestLongestEndpointIsDeliveredFoundAndErased(t *testing.T) {
 	t.Parallel()
 	r := newLimitRun(t)

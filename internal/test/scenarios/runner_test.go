@@ -128,6 +128,12 @@ func (r *runner) reset(ctx context.Context) (err error) {
 	if r.setup.has("recipient-keys") {
 		cfg.RecipientKey = func(_ notifyq.Channel, recipient string) string { return fmt.Sprintf("key-%x", recipient) }
 	}
+	cfg.ValidateRecipient = func(n notifyq.Notification) error {
+		if n.Payload != nil || n.Recipient == "" {
+			return errors.New("ValidateRecipient must get the recipient, and no payload")
+		}
+		return nil
+	}
 	set, err := newTemplates()
 	if err != nil {
 		return err
