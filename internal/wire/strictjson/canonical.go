@@ -128,18 +128,10 @@ func (c *canonizer) sort(members []member) {
 
 // text copies a string and returns its unescaped content, which aliases the input if there are no escapes.
 func (c *canonizer) text() []byte {
-	c.pos++
-	start, escaped := c.pos, false
-	for c.in[c.pos] != '"' {
-		if c.in[c.pos] == '\\' {
-			escaped = true
-			c.pos++
-		}
-		c.pos++
-	}
-	content := c.in[start:c.pos]
-	c.pos++
-	if escaped {
+	end := closingQuote(c.in, c.pos)
+	content := c.in[c.pos+1 : end]
+	c.pos = end + 1
+	if bytes.IndexByte(content, '\\') >= 0 {
 		content = appendUnescaped(make([]byte, 0, len(content)), content)
 		c.out = appendQuoted(c.out, content)
 		return content

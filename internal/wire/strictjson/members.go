@@ -24,6 +24,16 @@ func Members(object []byte) iter.Seq2[string, []byte] {
 	}
 }
 
+// Member returns the value of one of the [Members], or nil.
+func Member(object []byte, name string) []byte {
+	for member, value := range Members(object) {
+		if member == name {
+			return value
+		}
+	}
+	return nil
+}
+
 // Elements is like [Members] for a JSON array.
 func Elements(array []byte) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
