@@ -102,8 +102,9 @@ type WorkerConfig struct {
 	// Providers make copies, so allow the process about six times this amount. The default is 32 MiB and the minimum 1 MiB.
 	//
 	// Jobs that share content, such as an attachment or a notice's variables, share one load. The worker keeps that
-	// content while it has such jobs, in up to half of this memory. A provider's batches shrink if memory is short. The
-	// stored payloads of one batch total at most 64 KiB times the batch size.
+	// content while it has such jobs, in up to half of this memory. Templates may use an eighth for the parts that a notice's
+	// mails have in common. A provider's batches shrink if memory is short. The stored payloads of one batch total at most
+	// 64 KiB times the batch size.
 	//
 	// A failed load is retried after 2 s, or every five minutes if the content was deleted manually. It uses no attempt
 	// and does not affect the provider's circuit.

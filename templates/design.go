@@ -13,8 +13,9 @@ package templates
 // A notice's jobs differ only in their user, so built-in validators see one job for each channel and locale
 // (similarJobs). That job gets an ordinary name, so the order of the users does not decide. If it is invalid, they see
 // every job. An application's validators see every job, because they may depend on the user. Workers share decoded
-// variables and the output of loops (sharedPayloads). That cache has only weak pointers, so an entry needs memory only
-// while a job uses it. A job finds an entry by its tenant and its own payload's bytes, so erasure needs no invalidation.
+// variables, the output of loops and the parsed HTML and CSS (sharedPayloads). That cache counts against the worker's
+// payload memory, and drops an entry within two seconds of its last use. A job finds an entry by its tenant and its own
+// payload's bytes, so erasure needs no invalidation.
 //
 // Reveal renders a job again, so no copy is stored. sentSQL records the inputs that the job lacks, a hash of the
 // templates and a short checksum (store.Rendering). The stand-in for the unsubscribe link has the real link's length, so

@@ -3,7 +3,6 @@ package templates
 import (
 	"cmp"
 	htmltemplate "html/template"
-	"iter"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,38 +10,6 @@ import (
 
 	"golang.org/x/net/html"
 )
-
-type token struct {
-	html.Token
-	raw string
-}
-
-func tokens(page string) iter.Seq[token] {
-	return func(yield func(token) bool) {
-		for z, rest := html.NewTokenizer(strings.NewReader(page)), page; z.Next() != html.ErrorToken; {
-			raw := rest[:len(z.Raw())]
-			rest = rest[len(raw):]
-			if !yield(token{z.Token(), raw}) {
-				return
-			}
-		}
-	}
-}
-
-func (t token) starts() bool {
-	return t.Type == html.StartTagToken || t.Type == html.SelfClosingTagToken
-}
-
-func (t token) attr(name string) string {
-	if i := slices.IndexFunc(t.Attr, func(a html.Attribute) bool { return a.Key == name }); i >= 0 {
-		return t.Attr[i].Val
-	}
-	return ""
-}
-
-func (t token) has(attribute string) bool {
-	return slices.ContainsFunc(t.Attr, func(a html.Attribute) bool { return a.Key == attribute })
-}
 
 // isBlank reports whether t shows nothing, and may stand anywhere.
 func (t token) isBlank() bool {

@@ -134,39 +134,70 @@ const (
 // A rule gives a style to an element that is inside others.
 type rule struct {
 	ancestors []string
+	selector  string
 	style     textStyle
+}
+
+// rulesOf reads a style sheet, without its media queries.
+func rulesOf(sheet string) (rules []rule) {
+	depth := 0
+	for text := range strings.SplitSeq(cssComment.ReplaceAllString(sheet, ""), "}") {
+		depth += strings.Count(text, "{")
+		if selectors, css, _ := strings.Cut(text, "{"); depth == 1 {
+			rules = appendRules(rules, selectors[strings.LastIndexByte(selectors, ';')+1:], styleOf(css))
+		}
+		depth = max(depth-1, 0)
+	}
+	return rules
+}
+
+func appendRules(rules []rule, selectors string, given textStyle) []rule {
+	for selector := range strings.SplitSeq(selectors, ",") {
+		path := strings.Fields(strings.ReplaceAll(selector, ">", " "))
+		last := len(path) - 1
+		if given == (textStyle{}) || last < 0 || last > maxAncestors {
+			continue
+		}
+		r := rule{path[:last], path[last], given}
+		// A child selector would also match deeper elements here, whose text must not be lost.
+		r.style.look &^= hidden.when(strings.Contains(selector, ">"))
+		rules = append(rules, r)
+	}
+	return rules
+}
+
+// parsedStyles has the results of rulesOf and styleOf for the CSS of one page, so that similar pages need not parse it.
+type parsedStyles struct {
+	sheets    map[string][]rule
+	inline    map[string]textStyle
+	recording bool // otherwise it is immutable
+}
+
+func parseOnce[T any](css string, parse func(string) T, known map[string]T, recording bool) T {
+	result, ok := known[css]
+	if ok {
+		return result
+	}
+	if result = parse(css); recording {
+		known[css] = result
+	}
+	return result
 }
 
 // cascade knows the selectors p, .a, p.a, #a and p#a, and their descendants.
 type cascade struct {
-	rules map[string][]rule // by the last selector
-	open  map[string]int    // the number of open elements, for the selectors that are ancestors
+	parsed parsedStyles
+	rules  map[string][]rule // by selector
+	open   map[string]int    // the number of open elements, for the selectors that are ancestors
 }
 
-// read skips media queries.
-func (s *cascade) read(css string) {
-	depth := 0
-	for text := range strings.SplitSeq(cssComment.ReplaceAllString(css, ""), "}") {
-		depth += strings.Count(text, "{")
-		if selectors, css, _ := strings.Cut(text, "{"); depth == 1 {
-			s.add(selectors[strings.LastIndexByte(selectors, ';')+1:], styleOf(css))
-		}
-		depth = max(depth-1, 0)
-	}
-}
-
-func (s *cascade) add(selectors string, given textStyle) {
-	for selector := range strings.SplitSeq(selectors, ",") {
-		path := strings.Fields(strings.ReplaceAll(selector, ">", " "))
-		last := len(path) - 1
-		if given == (textStyle{}) || last < 0 || last > maxAncestors || len(s.rules[path[last]]) == maxRules {
+func (s *cascade) read(sheet string) {
+	for _, r := range parseOnce(sheet, rulesOf, s.parsed.sheets, s.parsed.recording) {
+		if len(s.rules[r.selector]) == maxRules {
 			continue
 		}
-		r := rule{path[:last], given}
-		// A child selector would also match deeper elements here, whose text must not be lost.
-		r.style.look &^= hidden.when(strings.Contains(selector, ">"))
-		s.rules[path[last]] = append(s.rules[path[last]], r)
-		for _, ancestor := range path[:last] {
+		s.rules[r.selector] = append(s.rules[r.selector], r)
+		for _, ancestor := range r.ancestors {
 			s.open[ancestor] += 0
 		}
 	}
@@ -188,7 +219,7 @@ func (s *cascade) enter(t token) (own textStyle, entered []string) {
 	for _, selector := range entered {
 		s.open[selector]++
 	}
-	return own.with(styleOf(t.attr("style"))), entered
+	return own.with(parseOnce(t.attr("style"), styleOf, s.parsed.inline, s.parsed.recording)), entered
 }
 
 func (s *cascade) leave(entered []string) {

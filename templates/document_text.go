@@ -63,10 +63,39 @@ type textWriter struct {
 func textOf(page string) string { return formats{}.textOf(page) }
 
 // textOf returns the text and links of a page, as a client other than Outlook shows them.
-func (f formats) textOf(page string) string {
+func (f formats) textOf(page string) string { return f.textLike(&derivedText{}, page) }
+
+// derivedText is the text of one page, with what spares work for similar pages.
+type derivedText struct {
+	tokenizedPage
+	styles  parsedStyles
+	formats formats
+	text    string
+}
+
+// derivedSize estimates the memory for a derivedText. It has the page, its unescaped tokens and its text.
+func derivedSize(page string) int {
+	const perToken, perAttribute, perRule = 200, 100, 150
+	return 3*len(page) + 2*perToken*strings.Count(page, "<") + perAttribute*strings.Count(page, "=") + perRule*strings.Count(page, "{")
+}
+
+func (f formats) derive(page string) *derivedText {
+	d := &derivedText{tokenizedPage: *tokenize(page), formats: f}
+	d.styles = parsedStyles{sheets: map[string][]rule{}, inline: map[string]textStyle{}, recording: true}
+	d.text = f.textLike(d, page)
+	d.styles.recording = false
+	return d
+}
+
+// textLike is textOf. It is faster if page resembles the similar one, which never changes the result.
+func (f formats) textLike(similar *derivedText, page string) string {
+	if similar.text != "" && similar.formats == f && similar.page == page {
+		return similar.text
+	}
 	w := &textWriter{formats: f, page: page, rest: page, open: []element{{pixels: usualPixels}}, depths: map[string]int{}}
-	w.styles = cascade{rules: map[string][]rule{}, open: map[string]int{}}
-	for t := range tokens(page) {
+	w.styles = cascade{parsed: similar.styles, rules: map[string][]rule{}, open: map[string]int{}}
+	w.text = make([]byte, 0, len(similar.text)*9/8)
+	for t := range similar.tokensOf(page) {
 		w.rest = w.rest[len(t.raw):]
 		switch parent := w.parent(); {
 		case t.starts():

@@ -77,8 +77,30 @@ func fuse(node parse.Node) {
 	}
 }
 
-// textEscaper is equivalent to html/template's.
-var textEscaper = strings.NewReplacer("\x00", "\uFFFD", `"`, "&#34;", "&", "&amp;", "'", "&#39;", "+", "&#43;", "<", "&lt;", ">", "&gt;")
+// textEscapes are those of html/template.
+var textEscapes = [256]string{0: "\uFFFD", '"': "&#34;", '&': "&amp;", '\'': "&#39;", '+': "&#43;", '<': "&lt;", '>': "&gt;"}
+
+// escapeText copies whole runs, which a strings.Replacer does not.
+func escapeText(s string) string {
+	var escaped strings.Builder
+	copied := 0
+	for i := range len(s) {
+		if len(textEscapes[s[i]]) == 0 {
+			continue
+		}
+		if copied == 0 {
+			escaped.Grow(len(s) + len(s)/8 + 8)
+		}
+		escaped.WriteString(s[copied:i])
+		escaped.WriteString(textEscapes[s[i]])
+		copied = i + 1
+	}
+	if copied == 0 {
+		return s
+	}
+	escaped.WriteString(s[copied:])
+	return escaped.String()
+}
 
 func elementText(source string, value any) (string, error) {
 	value, err := present(source, value)
@@ -86,7 +108,7 @@ func elementText(source string, value any) (string, error) {
 	case nil:
 		return "", err
 	case string:
-		return textEscaper.Replace(value), nil
+		return escapeText(value), nil
 	case htmltemplate.HTML:
 		return string(value), nil
 	}

@@ -39,6 +39,8 @@ type library struct {
 	locale  string
 	funcs   map[string]any // Config.Funcs
 	schemes []string       // Config.URLSchemes
+	// modifiesData is set if one of funcs could modify a variable, so that each job needs its own copy.
+	modifiesData bool
 	// files and layouts are keyed by directory and lowercase stem, as in "mention/email.de".
 	files   map[string]*file
 	layouts map[string]trees
@@ -123,7 +125,7 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		return nil, err
 	}
 	l = &library{
-		sources: sources, locale: cfg.Locale, funcs: cfg.Funcs, schemes: cfg.URLSchemes,
+		sources: sources, locale: cfg.Locale, funcs: cfg.Funcs, schemes: cfg.URLSchemes, modifiesData: mayModifyArguments(cfg.Funcs),
 		files: map[string]*file{}, layouts: map[string]trees{}, names: map[string]bool{}, locales: map[string][]string{},
 	}
 	parsed := map[string]trees{}

@@ -78,9 +78,10 @@ type job struct {
 	// cutSubject makes scheduling refuse a sensitive message, of which nothing else is ever cut.
 	cutSubject *size.Excess
 	// The file that is running, and the HTML that its text may be derived from.
-	file *file
-	page executor
-	out  *output // of the part that started last
+	file     *file
+	page     executor
+	out      *output     // of the part that started last
+	lastHTML printedHTML // in this run of the file
 
 	// What the templates have read.
 	usedUser, usedZone, usedLink, usedItems bool
@@ -102,16 +103,12 @@ type view struct {
 	items []*view
 	// forTelegram is set if the payload has the member "telegram".
 	forTelegram bool
-	shared      *sharedPayload // set if Data is shared with other jobs
+	shared      *sharedPayload // set if other jobs have the same variables
 }
 
 func (j *job) view(m templated, scheduledAt time.Time) *view {
 	v := &view{Template: m.name, Locale: cmp.Or(m.locale, j.locale), ScheduledAt: scheduledAt.UTC(), job: j, user: m.user}
-	writable := len(j.funcs) > 0 // the application's functions may modify their arguments
-	v.Data = m.variables(writable)
-	if !writable {
-		v.shared = m.shared
-	}
+	v.Data, v.shared = m.variables(j.modifiesData), m.shared
 	v.items, v.forTelegram = []*view{v}, m.kept["telegram"] != nil
 	return v
 }
@@ -163,13 +160,33 @@ func (v *view) TextFromHTML() (string, error) {
 	j.page = nil
 	defer func() { j.page = page }()
 	out := &output{job: j, part: "html", file: j.file, left: &left}
-	printed, err := out.execute(page, v)
+	printed, err := j.executeOnce(out, page, v)
 	if errors.Is(err, errTooLarge) {
 		return "", errTooLarge
 	} else if err != nil {
 		return "", nil //nolint:nilerr // the part "html" reports it, with its place
 	}
-	return j.file.formats().textOf(finishHTML(printed)), nil
+	return v.shared.textOf(j.file.formats(), finishHTML(printed)), nil
+}
+
+// printedHTML is what a part "html" has printed for a view.
+type printedHTML struct {
+	part executor
+	view *view
+	text string
+}
+
+// executeOnce is out.execute, but spares the part "html" a second run after TextFromHTML.
+func (j *job) executeOnce(out *output, part executor, v *view) (string, error) {
+	if last := j.lastHTML; last.part == part && last.view == v && len(last.text) <= *out.left {
+		*out.left -= len(last.text)
+		return last.text, nil
+	}
+	printed, err := out.execute(part, v)
+	if err == nil && out.part == "html" {
+		j.lastHTML = printedHTML{part, v, printed}
+	}
+	return printed, err
 }
 
 func (j *job) find(name string, channel notifyq.Channel, wanted string) (*file, error) {
@@ -201,6 +218,7 @@ type draft struct {
 // run executes f.parts or f.bare. It omits the parts that are empty.
 func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (draft, error) {
 	j.dependOn(f.version)
+	j.lastHTML = printedHTML{}
 	d, left := draft{members: members{}}, maxRenderedBytes
 	for _, part := range partNames {
 		if parts[part] == nil {
@@ -213,7 +231,7 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 			j.page = f.bare["html"]
 		}
 		out := &output{draft: &d, placed: len(d.variables), job: j, part: part, file: f, lengths: most, left: &left}
-		s, err := out.execute(parts[part], v)
+		s, err := j.executeOnce(out, parts[part], v)
 		if doubt, ok := errors.AsType[doubt](err); ok && f.variants != nil {
 			return j.runTolerating(doubt, err, f, parts, v, most)
 		}

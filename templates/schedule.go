@@ -32,8 +32,11 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 	}
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
-	key := cacheKey{tenant: n.Tenant, file: f, locale: m.locale, data: m.dataHash(), minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
+	key := cacheKey{tenant: n.Tenant, file: f, locale: m.locale, minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
 	key.policyZone = options.policyZone
+	if !n.Sensitive { // it is never cached
+		key.data = m.dataHash()
+	}
 	// Kept members count towards the limits, and reveal Telegram's Markdown. Each browser has its own subscription.
 	if f.limits != unlimited || f.markup == markdown {
 		key.kept = string(m.kept.with(members{"subscription": strconv.AppendBool(nil, m.kept["subscription"] != nil)}).encode())

@@ -6,66 +6,190 @@ import (
 	"crypto/sha256"
 	"hash/maphash"
 	"maps"
+	"reflect"
 	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"text/template/parse"
-	"weak"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
-// A smaller payload is parsed quickly. A larger one consists mostly of attachments, which are not decoded.
-const minSharedBytes, maxSharedBytes = 1 << 10, 256 << 10
+const (
+	// A larger payload consists mostly of attachments, which are not decoded.
+	maxSharedBytes = 256 << 10
+	// sweepEvery is how often the entries that no job has used since the last time are removed.
+	sweepEvery = time.Second
+	// ownMemoryBytes limits the entries outside a worker, such as at scheduling.
+	ownMemoryBytes = 4 << 20
+)
 
-// sharedPayload is what the payloads of a notice have in common. Only its loops change.
+// sharedPayload is what the payloads of a notice have in common, and what jobs have derived from it.
 type sharedPayload struct {
-	tenant    string
 	common    []byte // see content.CutUser
-	hasUser   bool
 	parsed    templated
 	variables map[string]any
 	dataHash  func() [sha256.Size]byte
-	loops     sync.Map // what each loop has printed; see shareLoops
-	loopBytes atomic.Int64
+	loops     sync.Map                    // what each loop has printed; see shareLoops
+	text      atomic.Pointer[derivedText] // of one job's HTML
+
+	cache  *sharedPayloads
+	memory content.Memory
+	// These are guarded by the cache's lock.
+	reserved      int
+	used, removed bool
 }
 
-// sharedPayloads lets jobs with the same variables decode them once. Its pointers are weak, so it keeps nothing in memory that no
-// job is using. A job gets an entry only if its own payload has the same bytes, so erased content cannot come back.
-type sharedPayloads [64]atomic.Pointer[weak.Pointer[sharedPayload]]
+type sharedKey struct {
+	tenant  string
+	hash    uint64 // of the common bytes
+	hasUser bool
+	memory  content.Memory
+}
+
+// sharedPayloads lets jobs with the same variables decode them once. A job gets an entry only if its own payload has the same
+// bytes, so erased content cannot come back.
+type sharedPayloads struct {
+	own ownMemory
+
+	mu      sync.Mutex
+	entries map[sharedKey]*sharedPayload
+	seen    [256]uint64 // recent hashes; a payload that occurs only once gets no entry
+}
 
 var sharedSeed = maphash.MakeSeed()
 
-// parse is parsePayload for a payload that may have no template.
-func (s *sharedPayloads) parse(tenant string, payload []byte, sensitive bool) (m templated, isTemplate bool, err error) {
+// ownMemory is a content.Memory of ownMemoryBytes. The cache's lock guards it.
+type ownMemory struct{ used int }
+
+func (m *ownMemory) Reserve(bytes int) bool {
+	fits := m.used+bytes <= ownMemoryBytes
+	if fits {
+		m.used += bytes
+	}
+	return fits
+}
+
+func (m *ownMemory) Release(bytes int) { m.used -= bytes }
+
+// parse is parsePayload for a payload that may have no template. memory is nil outside a worker.
+func (s *sharedPayloads) parse(memory content.Memory, tenant string, payload []byte, sensitive bool) (m templated, isTemplate bool, err error) {
 	if !content.MayBeTemplate(payload) {
 		return m, false, nil
 	}
-	if sensitive || len(payload) < minSharedBytes || len(payload) > maxSharedBytes {
+	if sensitive || len(payload) > maxSharedBytes {
 		return parseAny(payload)
 	}
+	if memory == nil {
+		memory = &s.own
+	}
 	common, user := content.CutUser(payload)
-	slot := &s[(maphash.Bytes(sharedSeed, common)^maphash.String(sharedSeed, tenant))%uint64(len(s))]
-	if p := slot.Load(); p != nil {
-		if e := p.Value(); e != nil && e.tenant == tenant && e.hasUser == (user != nil) && bytes.Equal(e.common, common) {
-			m = e.parsed
-			m.shared = e
-			if user != nil {
-				err = m.parseMember("user", user)
-			}
-			return m, true, err
+	key := sharedKey{tenant, maphash.Bytes(sharedSeed, common), user != nil, memory}
+	e, repeated := s.find(key)
+	if e != nil && bytes.Equal(e.common, common) {
+		m = e.parsed
+		m.shared = e
+		if user != nil {
+			err = m.parseMember("user", user)
 		}
+		return m, true, err
+	}
+	if !repeated {
+		return parseAny(payload)
 	}
 	payload = bytes.Clone(payload) // the caller may reuse it
 	common, user = content.CutUser(payload)
 	m, isTemplate, err = parseAny(payload)
 	if isTemplate && err == nil && (user == nil || m.userJSON != nil && &m.userJSON[0] == &user[0]) { // not a kept member's "user"
-		m.shared = &sharedPayload{tenant: tenant, common: common, hasUser: user != nil, parsed: m, variables: m.variables(false)}
+		m.shared = &sharedPayload{common: common, parsed: m, variables: m.variables(false), cache: s, memory: memory}
 		m.shared.dataHash = sync.OnceValue(m.shared.parsed.dataHash)
-		slot.Store(new(weak.Make(m.shared)))
+		s.add(key, m.shared, len(payload)+decodedSize(m.data))
 	}
 	return m, isTemplate, err
+}
+
+// decodedSize estimates the memory for an entry with these variables. Commas and brackets in strings make it too high.
+func decodedSize(data []byte) int {
+	const perEntry, perObject, perValue = 1024, 400, 64
+	count := func(b byte) int { return bytes.Count(data, []byte{b}) }
+	return perEntry + 2*len(data) + perObject*count('{') + perValue*(count(',')+count('['))
+}
+
+// find returns the entry for a key, or else whether the key was seen recently.
+func (s *sharedPayloads) find(key sharedKey) (e *sharedPayload, repeated bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e = s.entries[key]; e != nil {
+		e.used = true
+		return e, false
+	}
+	slot := &s.seen[key.hash%uint64(len(s.seen))]
+	repeated = *slot == key.hash
+	*slot = key.hash
+	return nil, repeated
+}
+
+// add keeps an entry if there is memory for it.
+func (s *sharedPayloads) add(key sharedKey, e *sharedPayload, size int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.entries[key] != nil || !e.memory.Reserve(size) {
+		e.removed = true
+		return
+	}
+	if len(s.entries) == 0 {
+		s.entries = map[sharedKey]*sharedPayload{}
+		time.AfterFunc(sweepEvery, s.sweep)
+	}
+	e.reserved, e.used = size, true
+	s.entries[key] = e
+}
+
+func (s *sharedPayloads) sweep() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, e := range s.entries {
+		if !e.used {
+			delete(s.entries, key)
+			e.memory.Release(e.reserved)
+			e.removed = true
+		}
+		e.used = false
+	}
+	if len(s.entries) > 0 {
+		time.AfterFunc(sweepEvery, s.sweep)
+	}
+}
+
+// grow calls keep if there is memory for what it adds to e. keep reports whether it was the first to add that.
+func (e *sharedPayload) grow(size int, keep func() bool) {
+	e.cache.mu.Lock()
+	fits := !e.removed && e.memory.Reserve(size)
+	e.cache.mu.Unlock()
+	if !fits {
+		return
+	}
+	kept := keep()
+	e.cache.mu.Lock()
+	defer e.cache.mu.Unlock()
+	if kept && !e.removed {
+		e.reserved += size
+	} else {
+		e.memory.Release(size)
+	}
+}
+
+// textOf derives the text of a page once if all jobs have that page. Otherwise, it parses only what differs. e may be nil.
+func (e *sharedPayload) textOf(f formats, page string) string {
+	if e != nil && e.text.Load() == nil {
+		e.grow(derivedSize(page), func() bool { return e.text.CompareAndSwap(nil, f.derive(page)) })
+	}
+	if e == nil || e.text.Load() == nil {
+		return f.textOf(page)
+	}
+	return f.textLike(e.text.Load(), page)
 }
 
 func parseAny(payload []byte) (m templated, isTemplate bool, err error) {
@@ -94,6 +218,28 @@ func (m *templated) dataHash() [sha256.Size]byte {
 		return m.shared.dataHash()
 	}
 	return sha256.Sum256(m.data)
+}
+
+// mayModifyArguments reports whether any of the functions can receive an object or a list.
+func mayModifyArguments(funcs map[string]any) bool {
+	for _, function := range funcs {
+		signature := reflect.TypeOf(function)
+		for i := range signature.NumIn() {
+			parameter := signature.In(i)
+			if signature.IsVariadic() && i == signature.NumIn()-1 {
+				parameter = parameter.Elem()
+			}
+			if !isScalar(parameter) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func isScalar(t reflect.Type) bool {
+	isNumberOrBool := t.Kind() >= reflect.Bool && t.Kind() <= reflect.Complex128
+	return isNumberOrBool || t.Kind() == reflect.String || t == reflect.TypeFor[time.Time]()
 }
 
 func deepCopy(value any) any {
@@ -161,7 +307,7 @@ func readsOnlyData(loop *parse.RangeNode) bool {
 // startLoop prints what a loop printed for another user, or else reports that it must run.
 func startLoop(id string, dot any) (run bool, err error) {
 	v, _ := dot.(*view)
-	if v == nil || v.shared == nil {
+	if !v.sharesLoops() {
 		return true, nil
 	}
 	found, _ := v.shared.loops.Load(id)
@@ -173,11 +319,14 @@ func startLoop(id string, dot any) (run bool, err error) {
 
 // endLoop keeps what a loop has printed, unless other users would then miss a warning.
 func endLoop(id string, dot any) string {
-	if v, _ := dot.(*view); v != nil && v.shared != nil && len(v.job.notes) == 0 {
+	if v, _ := dot.(*view); v.sharesLoops() && len(v.job.notes) == 0 {
 		printed := v.job.out.text[v.job.out.loopStart:]
-		if _, known := v.shared.loops.Load(id); !known && v.shared.loopBytes.Add(int64(len(printed))) <= maxSharedBytes {
-			v.shared.loops.Store(id, bytes.Clone(printed))
-		}
+		v.shared.grow(len(printed), func() bool {
+			_, known := v.shared.loops.LoadOrStore(id, bytes.Clone(printed))
+			return !known
+		})
 	}
 	return ""
 }
+
+func (v *view) sharesLoops() bool { return v != nil && v.shared != nil && !v.job.modifiesData }

@@ -4,16 +4,21 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"runtime"
+	"path"
+	"reflect"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 	"text/template/parse"
-	"weak"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/net/html"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -22,7 +27,7 @@ import (
 func newsletterSet(t *testing.T, page string, funcs map[string]any) *Set {
 	t.Helper()
 	set, err := New(Config{Funcs: funcs, Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{"t/email.tmpl": {Data: []byte(
-		`{{define "subject"}}{{.User.Name}}{{end}}{{define "html"}}` + page + `{{end}}`)}}})
+		`{{define "subject"}}{{.User.Name}}{{end}}{{define "html"}}` + page + `{{end}}{{define "text"}}{{.TextFromHTML}}{{end}}`)}}})
 	require.NoError(t, err)
 	return set
 }
@@ -32,12 +37,12 @@ func newsletterFor(name string) []byte {
 	return content.WithTemplate([]byte(`{}`), []byte(`{"name":"t","data":{"none":[],"list":[`+list+`]}}`), content.User{ID: name, Name: name})
 }
 
-// hold keeps the newsletter's variables decoded, as a job in flight does.
-func hold(t *testing.T, set *Set) {
+// share makes the set keep the newsletter's variables, as a notice's first jobs do.
+func share(t *testing.T, set *Set) {
 	t.Helper()
-	m, _, _ := set.shared.parse("", newsletterFor(""), false)
+	_, _, _ = set.shared.parse(nil, "", newsletterFor(""), false)
+	m, _, _ := set.shared.parse(nil, "", newsletterFor(""), false)
 	require.NotNil(t, m.shared)
-	t.Cleanup(func() { runtime.KeepAlive(m) })
 }
 
 func TestSharingChangesNoUsersMail(t *testing.T) {
@@ -54,55 +59,133 @@ func TestSharingChangesNoUsersMail(t *testing.T) {
 		`{{range .Data.none | or .Items}}{{.User.Name}}{{end}}`:                                                      nil,
 		`{{range .Items}}{{.User.Name}}{{range .Data.list}}{{.text}}{{end}}{{end}}`:                                  nil,
 		`{{range .Data.list}}<a href="{{.url}}">a warning</a>{{end}}`:                                                nil,
+		`<table><tr><td>{{.User.Name}}<td><s>Old</s> {{.User.Name}}</table><title>{{.User.Name}}</title>`:            nil,
+		`{{upper .User.Name}}{{range .Data.list}}{{upper .text}}{{end}}`:                                             {"upper": strings.ToUpper},
 		`{{sign (index .Data.list 0) .User.Name}}{{range .Data.list}}{{.text}}{{end}}`: {"sign": func(m map[string]any, name string) string {
 			m["text"] = fmt.Sprint(m["text"], name)
 			return ""
 		}},
 	} {
 		set := newsletterSet(t, page, funcs)
-		hold(t, set)
+		share(t, set)
 		render := func(name string, alone bool) string {
 			d := notifyq.Delivery{Channel: "EMAIL", Payload: newsletterFor(name), Sensitive: alone}
-			p, err := set.prepare(&d, nil, nil)
+			p, err := set.prepare(&d, nil, nil, nil)
 			assert.NoError(t, err, page)
 			return fmt.Sprint(string(d.Payload), p.notes)
 		}
 		render("ann", false)
 		var all sync.WaitGroup
-		for _, name := range []string{"ann", "ben", `,"user":{`} {
+		for _, name := range []string{"ann", "Ben", " B ", strings.Repeat("n", 200), `,"user":{`} {
 			all.Go(func() { assert.Equal(t, render(name, true), render(name, false), page) })
 		}
 		all.Wait()
 	}
 }
 
-func TestANewslettersArticlesAreRenderedOnce(t *testing.T) { //nolint:paralleltest // it counts allocations
-	set, payload := newsletterSet(t, `{{.User.Name}}{{range .Data.list}}<p>{{.text}}</p>{{end}}`, nil), newsletterFor("ann")
-	hold(t, set)
-	require.Less(t, testing.AllocsPerRun(20, func() {
-		require.NoError(t, set.Prepare(t.Context(), &notifyq.Delivery{Channel: "EMAIL", Payload: payload}))
-	}), 200.0, "fewer than there are articles")
+func TestANewslettersArticlesAreRenderedAndTokenizedOnce(t *testing.T) { //nolint:paralleltest // it counts allocations
+	const page = `{{.User.Name}}{{range .Data.list}}<p style="margin:0">{{.text}}</p>{{end}}`
+	for _, funcs := range []map[string]any{nil, {"upper": strings.ToUpper}} {
+		set, users := newsletterSet(t, page, funcs), 0
+		share(t, set)
+		require.Less(t, testing.AllocsPerRun(20, func() {
+			users++
+			require.NoError(t, set.Prepare(t.Context(), &notifyq.Delivery{Channel: "EMAIL", Payload: newsletterFor(fmt.Sprint(users))}))
+		}), 200.0, "fewer than there are articles")
+	}
 }
 
-func TestVariablesAreSharedOnlyByATenantsJobsInFlight(t *testing.T) {
+func TestTheTextOfTheSamePageIsDerivedOnce(t *testing.T) {
+	t.Parallel()
+	first := formats{}.derive("<p>news</p>")
+	first.text = "remembered"
+	require.Equal(t, "remembered", formats{}.textLike(first, "<p>news</p>"))
+	require.Equal(t, "views", formats{}.textLike(first, "<p>views</p>"))
+	require.Equal(t, "news", formats{language: "de"}.textLike(first, "<p>news</p>"))
+}
+
+func TestOnlyFunctionsThatCanModifyVariablesGetCopies(t *testing.T) {
+	t.Parallel()
+	require.False(t, mayModifyArguments(map[string]any{"a": strings.Repeat, "b": path.Join, "c": time.Time.IsZero}))
+	for _, function := range []any{fmt.Sprint, strings.Join, func(map[string]any) bool { return true }, reflect.Value.IsValid} {
+		require.True(t, mayModifyArguments(map[string]any{"a": strings.ToUpper, "b": function}), "%T", function)
+	}
+}
+
+func TestVariablesAreSharedOnlyByATenantsRepeatedPayloads(t *testing.T) {
 	t.Parallel()
 	set := newsletterSet(t, "x", nil)
 	entry := func(tenant, name string, sensitive bool) *sharedPayload {
-		m, _, err := set.shared.parse(tenant, newsletterFor(name), sensitive)
+		m, _, err := set.shared.parse(nil, tenant, newsletterFor(name), sensitive)
 		require.NoError(t, err)
 		return m.shared
 	}
-	first := entry("a", "ann", false)
-	require.Same(t, first, entry("a", "ben", false))
-	require.NotSame(t, first, entry("b", "ann", false))
+	require.Nil(t, entry("a", "ann", false))
+	second := entry("a", "ben", false)
+	require.NotNil(t, second)
+	require.Same(t, second, entry("a", "cem", false))
+	require.NotSame(t, second, entry("b", "ann", false))
 	require.Nil(t, entry("a", "ann", true))
-	unused := weak.Make(entry("c", "ann", false))
-	runtime.GC()
-	require.Nil(t, unused.Value())
 
 	_, err := set.Render(notifyq.Notification{Channel: "EMAIL", Payload: newsletterFor("ann"), Sensitive: true})
 	require.NoError(t, err)
 	require.Empty(t, set.library.cache.entries)
+}
+
+// budget is a content.Memory.
+type budget struct{ free atomic.Int64 }
+
+func (b *budget) Reserve(bytes int) bool {
+	if b.free.Load() < int64(bytes) {
+		return false
+	}
+	b.free.Add(int64(-bytes))
+	return true
+}
+
+func (b *budget) Release(bytes int) { b.free.Add(int64(bytes)) }
+
+func TestSharedPayloadsUseTheWorkersMemoryUntilTheNoticeEnds(t *testing.T) {
+	t.Parallel()
+	const page = `{{.User.Name}}{{range .Data.list}}<p>{{.text}}</p>{{end}}`
+	// These sizes hold nothing, the variables, and also the loop and the text.
+	for size, used := range map[int64][2]int64{1000: {0, 0}, 150_000: {100_000, 150_000}, 1 << 20: {200_000, 400_000}} {
+		synctest.Test(t, func(t *testing.T) {
+			set, memory := newsletterSet(t, page, nil), &budget{}
+			memory.free.Store(size)
+			for _, name := range []string{"ann", "ben", "cem", "dan", "eve"} {
+				d := notifyq.Delivery{Channel: "EMAIL", Payload: newsletterFor(name)}
+				require.NoError(t, set.Prepare(content.WithMemory(t.Context(), memory), &d))
+				require.Contains(t, string(d.Payload), `"text":"`+name+`\n\na < b`)
+				time.Sleep(sweepEvery * 9 / 10)
+			}
+			require.GreaterOrEqual(t, size-memory.free.Load(), used[0])
+			require.LessOrEqual(t, size-memory.free.Load(), used[1])
+			time.Sleep(2 * sweepEvery)
+			synctest.Wait()
+			require.Equal(t, size, memory.free.Load())
+			require.Empty(t, set.shared.entries)
+		})
+	}
+}
+
+// FuzzSimilarPagesHaveTheirOwnTokens tokenizes two pages that differ in two places.
+func FuzzSimilarPagesHaveTheirOwnTokens(f *testing.F) {
+	const rest = `<p class="a">one two three &amp; four</p><b>five six seven</b></style></title> eight nine ten eleven`
+	for _, change := range []string{"", "Ann", "<style>", "<title/>", "<!--", "<", "</", "<a href='", "<plaintext>", "<p>", "&", "\r", "<script><!--<script>"} {
+		f.Add("<h1>Hello ", "Ben", change, rest)
+		f.Add(rest, change, "<i>", rest)
+		f.Add("<textarea>", change, "</textarea", ">")
+	}
+	f.Fuzz(func(t *testing.T, start, a, b, end string) {
+		similar, page := tokenize(start+a+end+a), start+b+end+b
+		var want []token
+		for z, rest := html.NewTokenizer(strings.NewReader(page)), page; z.Next() != html.ErrorToken; {
+			raw := rest[:len(z.Raw())]
+			want, rest = append(want, token{z.Token(), raw}), rest[len(raw):]
+		}
+		require.Equal(t, want, slices.Collect(similar.tokensOf(page)))
+	})
 }
 
 // FuzzSharedPayloads parses two payloads with the same start.
@@ -112,14 +195,15 @@ func FuzzSharedPayloads(f *testing.F) {
 	f.Add(`,"user":{"id":"a"}}}`, ``)
 	f.Add(`},"data":{"a":1,"user":{"id":"a"}}}`, `},"data":{"a":1,"user":{"id":"b"}}}`)
 	f.Fuzz(func(t *testing.T, a, b string) {
-		start := `{"$notifyqTemplate":{"name":"t","data":{"a":"` + strings.Repeat("a", minSharedBytes) + `"}`
+		start := `{"$notifyqTemplate":{"name":"t","data":{"a":"a"}`
 		describe := func(m templated, isTemplate bool, err error) string {
 			return fmt.Sprint(isTemplate, cmp.Or[any](err, fmt.Sprint(m.name, m.locale, m.user, m.lenient, m.kept, m.variables(false))))
 		}
 		var s sharedPayloads
-		first, _, _ := s.parse("", []byte(start+a), false)
-		require.Equal(t, describe(parseAny([]byte(start+b))), describe(s.parse("", []byte(start+b), false)))
-		runtime.KeepAlive(first)
+		for range 2 {
+			_, _, _ = s.parse(nil, "", []byte(start+a), false)
+		}
+		require.Equal(t, describe(parseAny([]byte(start+b))), describe(s.parse(nil, "", []byte(start+b), false)))
 	})
 }
 

@@ -223,7 +223,7 @@ var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a jo
 
 // render is Render. For validators, it also refuses a template that prints a link that the job can never have.
 func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators bool) (json.RawMessage, error) {
-	m, isTemplate, err := s.shared.parse(n.Tenant, n.Payload, n.Sensitive)
+	m, isTemplate, err := s.shared.parse(nil, n.Tenant, n.Payload, n.Sensitive)
 	if !isTemplate {
 		return n.Payload, nil
 	}
@@ -263,7 +263,7 @@ func standIn(kept members) json.RawMessage {
 // Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
 // cannot render a translation, it uses the default language. If that fails too, it logs the reason and returns an error that keeps the job pending without using an attempt.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
-	p, err := s.prepare(d, content.Unread(ctx), func() string { return content.PolicyZone(ctx) })
+	p, err := s.prepare(d, content.MemoryOf(ctx), content.Unread(ctx), func() string { return content.PolicyZone(ctx) })
 	if p.untranslated != nil && s.shouldLog(p.untranslated.Error()) {
 		s.cfg.Logger.WarnContext(ctx, "template.translation_failed", "jobId", d.Key, "channel", d.Channel, "error", p.untranslated.Error())
 	}
@@ -301,11 +301,11 @@ type prepared struct {
 	untranslated error // why the default language was used
 }
 
-func (s *Set) prepare(d *notifyq.Delivery, unread func() (int, error), policyZone func() string) (prepared, error) {
+func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, unread func() (int, error), policyZone func() string) (prepared, error) {
 	var m *templated // nil for a digest
 	var malformed error
 	if !isSummary(d) {
-		parsed, isTemplate, err := s.shared.parse(d.Tenant, d.Payload, d.Sensitive)
+		parsed, isTemplate, err := s.shared.parse(memory, d.Tenant, d.Payload, d.Sensitive)
 		m, malformed = &parsed, err
 		if !isTemplate {
 			return prepared{}, nil
@@ -342,15 +342,18 @@ func (j *job) prepare(d *notifyq.Delivery, m *templated) (err error) {
 		rendered, err = j.single(*m, d.FirstAttemptAt)
 	}
 	switch {
-	case err != nil || !j.usedLink || !rendered.printsNoLink():
+	case err != nil || rendered == nil:
+		return err
+	case j.link != "": // nothing stands for the link, so attachments need not be searched
+		d.Payload = rendered.encode()
+		return nil
+	case !j.usedLink || !rendered.printsNoLink():
 	case d.Essential || d.Sensitive: // a shared layout's footer must not hold back a password reset
 		rendered = rendered.withoutNoLink()
 	default:
 		return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
 			"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
 	}
-	if err == nil && rendered != nil {
-		d.Payload = rendered.payload()
-	}
-	return err
+	d.Payload = rendered.payload()
+	return nil
 }

@@ -89,7 +89,7 @@ func (s *Set) display(j *sample.Job) (payload []byte, version string, err error)
 			d.Items = append(d.Items, notifyq.DigestItem(item))
 		}
 	}
-	p, err := s.prepare(&d, j.Unread, func() string { return j.PolicyZone })
+	p, err := s.prepare(&d, nil, j.Unread, func() string { return j.PolicyZone })
 	j.UsedZone = p.usedZone
 	return d.Payload, p.version, err
 }

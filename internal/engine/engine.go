@@ -21,6 +21,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // Config configures an Engine. The caller sets and validates every field.
@@ -193,7 +194,8 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	e.deliveries = deliveries
 	calls, endCalls := context.WithCancel(context.WithoutCancel(ctx))
 	defer endCalls()
-	e.calls, e.loader.ctx = calls, ctx
+	e.calls = calls
+	e.loader.ctx = content.WithMemory(ctx, &derivedMemory{e.jobs, e.cfg.PayloadMemory / derivedShare})
 
 	lateCtx, stopLate := context.WithCancel(context.WithoutCancel(ctx)) // for loops that must outlive the deliveries
 	defer stopLate()

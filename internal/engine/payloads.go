@@ -173,6 +173,29 @@ func (m *payloadMemory) setData(class int, c *cachedContent, data []byte) {
 	c.data = data
 }
 
+// derivedShare is the fraction of the budget that the Prepare hook may use for its cache. Together with the cached contents,
+// that is less than the memory for large payloads, from which it is taken.
+const derivedShare = 8
+
+// derivedMemory implements content.Memory.
+type derivedMemory struct {
+	jobs     *claimedJobs
+	capacity int // that is left
+}
+
+func (m *derivedMemory) Reserve(bytes int) bool {
+	m.jobs.mu.Lock()
+	defer m.jobs.mu.Unlock()
+	if bytes > m.capacity {
+		return false
+	}
+	m.capacity -= bytes
+	m.jobs.memory[largePayloads].free -= bytes
+	return true
+}
+
+func (m *derivedMemory) Release(bytes int) { m.Reserve(-bytes) }
+
 // cached returns the cached contents of j, and whether j may be sent with them without asking the database.
 func (cj *claimedJobs) cached(j *Job) (found content.Set, usable bool) {
 	found, usable = content.Set{}, true

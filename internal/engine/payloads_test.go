@@ -100,3 +100,16 @@ func TestABatchOfPackedJobsIsNoLargerThanOneOfPlainJobs(t *testing.T) {
 	j, _ := cj.next(time.Now())
 	require.Len(t, j.batch.jobs, 5)
 }
+
+func TestTheHooksCacheTakesItsMemoryFromLargePayloads(t *testing.T) {
+	t.Parallel()
+	cj := newPackedTestJobs()
+	const share = testBudget / derivedShare
+	m, free := &derivedMemory{cj, share}, cj.memory[largePayloads].free
+	require.True(t, m.Reserve(share))
+	require.False(t, m.Reserve(1))
+	require.Equal(t, free-share, cj.memory[largePayloads].free)
+	require.Greater(t, cj.memory[largePayloads].free, cj.memory[largePayloads].cacheCapacity, "caches alone never stop a job")
+	m.Release(share)
+	require.Equal(t, newPayloadMemory(testBudget), cj.memory)
+}

@@ -1,0 +1,108 @@
+package templates
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"golang.org/x/net/html"
+)
+
+type token struct {
+	html.Token
+	raw string
+}
+
+func tokens(page string) iter.Seq[token] { return new(tokenizedPage).tokensOf(page) }
+
+func (t token) starts() bool {
+	return t.Type == html.StartTagToken || t.Type == html.SelfClosingTagToken
+}
+
+func (t token) attr(name string) string {
+	if i := slices.IndexFunc(t.Attr, func(a html.Attribute) bool { return a.Key == name }); i >= 0 {
+		return t.Attr[i].Val
+	}
+	return ""
+}
+
+func (t token) has(attribute string) bool {
+	return slices.ContainsFunc(t.Attr, func(a html.Attribute) bool { return a.Key == attribute })
+}
+
+// A tokenizedPage lets similar pages skip the tokenizer wherever they have the same bytes. It is immutable.
+type tokenizedPage struct {
+	page    string
+	tokens  []token
+	offsets []int          // of the tokens
+	indexes map[string]int // of the first token with each source
+}
+
+func tokenize(page string) *tokenizedPage {
+	p := &tokenizedPage{page: page, indexes: map[string]int{}}
+	offset := 0
+	for t := range tokens(page) {
+		if _, seen := p.indexes[t.raw]; !seen {
+			p.indexes[t.raw] = len(p.tokens)
+		}
+		p.tokens, p.offsets = append(p.tokens, t), append(p.offsets, offset)
+		offset += len(t.raw)
+	}
+	return p
+}
+
+// tokensOf returns the tokens of any page. The caller must not modify their attributes.
+func (p *tokenizedPage) tokensOf(page string) iter.Seq[token] {
+	return func(yield func(token) bool) {
+		var z *html.Tokenizer // nil after a known token
+		var t token
+		for at, next := 0, 0; ; next++ {
+			if p.continues(next, t, page[at:]) {
+				t, z = p.tokens[next], nil
+			} else {
+				if z == nil {
+					z = tokenizerAfter(t, page, at)
+				}
+				if z.Next() == html.ErrorToken {
+					return
+				}
+				raw := page[at : at+len(z.Raw())]
+				t = token{z.Token(), raw}
+				if i, known := p.indexes[raw]; known && (next >= len(p.tokens) || p.tokens[next].raw != raw) {
+					next = i
+				}
+			}
+			if at += len(t.raw); !yield(t) {
+				return
+			}
+		}
+	}
+}
+
+// lookahead covers the bytes after a token that can decide where it ends, such as "</noframes>" after raw text.
+const lookahead = 16
+
+// continues reports whether rest starts with the i-th token, if it follows the token before.
+func (p *tokenizedPage) continues(i int, before token, rest string) bool {
+	if i >= len(p.tokens) {
+		return false
+	}
+	own, n := p.page[p.offsets[i]:], len(p.tokens[i].raw)+lookahead
+	if own[:min(n, len(own))] != rest[:min(n, len(rest))] {
+		return false
+	}
+	if i == 0 || !p.tokens[i-1].starts() {
+		return !before.starts()
+	}
+	return before.Type == p.tokens[i-1].Type && before.Data == p.tokens[i-1].Data
+}
+
+// tokenizerAfter returns a tokenizer for page[at:]. It reads a start tag again, because raw text follows some, such as <style>.
+func tokenizerAfter(before token, page string, at int) *html.Tokenizer {
+	if !before.starts() {
+		return html.NewTokenizer(strings.NewReader(page[at:]))
+	}
+	z := html.NewTokenizer(strings.NewReader(page[at-len(before.raw):]))
+	z.Next()
+	return z
+}
