@@ -227,13 +227,14 @@ func withShownLink(payload []byte, link string) []byte {
 	return optout.Fill(payload, shownLink)
 }
 
-// replaceLink is bytes.ReplaceAll with shownLink. It searches for the link's end, because package bytes takes many times as long
-// to find a long string, and this runs for every mail.
+// replaceLink is bytes.ReplaceAll with shownLink. This runs for every mail, and package bytes takes many times as long to find
+// a long string, or one that starts with a letter. So it searches for a short piece that starts at the scheme's colon.
 func replaceLink(payload, link []byte) []byte {
 	var out []byte
-	skipped := max(len(link)-16, 0)
+	skipped := max(bytes.IndexAny(link, ":%"), 0)
+	piece := link[skipped:min(skipped+24, len(link))]
 	for at := 0; at+len(link) <= len(payload); {
-		i := bytes.Index(payload[at+skipped:], link[skipped:])
+		i := bytes.Index(payload[at+skipped:], piece)
 		if i < 0 {
 			break
 		}

@@ -68,7 +68,7 @@ func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestB
 		body.Headers = append(body.Headers, header{name, m.Headers[name]})
 	}
 	for _, a := range m.Attachments {
-		file := attachment{Name: a.Name, Content: files.Add(a.Content), ContentType: a.Type}
+		file := attachment{Name: a.Name, Content: files.Attach(m, a), ContentType: a.Type}
 		if a.ContentID != "" {
 			file.ContentID = "cid:" + a.ContentID
 		}

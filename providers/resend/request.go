@@ -63,7 +63,7 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 	}
 	m.MatchTypesToNames() // Resend accepts an email with a mismatch, but never delivers it
 	for _, a := range m.Attachments {
-		body.Attachments = append(body.Attachments, attachment{a.Name, files.Add(a.Content), a.Type, a.ContentID})
+		body.Attachments = append(body.Attachments, attachment{a.Name, files.Attach(m, a), a.Type, a.ContentID})
 	}
 	if t := m.Template; t != nil { // Resend rejects text and HTML together with a template
 		body.Template = &template{t.ID, scalarVariables(m)}

@@ -81,7 +81,7 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 		if a.ContentID != "" {
 			disposition = "inline"
 		}
-		body.Attachments = append(body.Attachments, attachment{files.Add(a.Content), mediaType, a.Name, disposition, a.ContentID})
+		body.Attachments = append(body.Attachments, attachment{files.Attach(m, a), mediaType, a.Name, disposition, a.ContentID})
 	}
 	person := personalization{To: []address{m.To}, Cc: m.Cc, Bcc: m.Bcc, CustomArgs: map[string]string{"notifyq": m.Key}}
 	if t := m.Template; t != nil { // the template supplies the subject and body

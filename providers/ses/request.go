@@ -111,7 +111,7 @@ func newTemplate(m *email.Message, files *emailapi.Files) *template {
 		if a.ContentID != "" {
 			disposition = "INLINE"
 		}
-		t.Attachments = append(t.Attachments, attachment{files.Add(a.Content), a.Name, a.Type, disposition, a.ContentID, "BASE64"})
+		t.Attachments = append(t.Attachments, attachment{files.Attach(m, a), a.Name, a.Type, disposition, a.ContentID, "BASE64"})
 	}
 	return t
 }

@@ -169,16 +169,22 @@ var contentWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil,
 
 // writeStuffed ends each line with CRLF and doubles a leading dot. textproto's DotWriter does that a byte at a time.
 func writeStuffed(w *bufio.Writer, content []byte) (err error) {
+	written, end := 0, 0                     // the lines between them need no change
 	for line := range bytes.Lines(content) { // w keeps its first error
+		start := end
+		end += len(line)
 		if line[0] == '.' {
+			_, _ = w.Write(content[written:start])
 			_ = w.WriteByte('.')
+			written = start
 		}
 		if n := len(line); n < 2 || string(line[n-2:]) != "\r\n" {
-			_, _ = w.Write(bytes.TrimRight(line, "\r\n"))
-			line = []byte("\r\n")
+			_, _ = w.Write(content[written : start+len(bytes.TrimRight(line, "\r\n"))])
+			_, _ = w.WriteString("\r\n")
+			written = end
 		}
-		_, err = w.Write(line)
 	}
+	_, err = w.Write(content[written:])
 	return err
 }
 

@@ -80,7 +80,7 @@ func (c Check) Refusal(channel, recipient string, payload []byte) string {
 		case !m.allows(recipient):
 			return "the recipient is not among " + name
 		case len(payload) == 0:
-		case !json.Valid(payload):
+		case !strictjson.Valid(payload):
 			return "the payload is not JSON, so it cannot be checked against " + name
 		default:
 			if member := m.refusedMember(payload, true); member != "" {

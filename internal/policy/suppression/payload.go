@@ -16,17 +16,21 @@ const maxCopies = 1000
 // MayHaveAddresses is a fast test that is true for every payload with a cc, bcc or subscription member, even if its name
 // is escaped.
 func MayHaveAddresses(payload []byte) bool {
-	for _, mark := range [...]string{`cc"`, `subscription"`, `\u006`, `\u007`} {
-		if bytes.Contains(payload, []byte(mark)) {
+	for rest := payload; ; { // quotes are rare in an attachment, and letters are not
+		before, after, found := bytes.Cut(rest, []byte(`"`))
+		if !found {
+			return bytes.Contains(payload, []byte(`\u006`)) || bytes.Contains(payload, []byte(`\u007`))
+		}
+		if bytes.HasSuffix(before, []byte("cc")) || bytes.HasSuffix(before, []byte("subscription")) {
 			return true
 		}
+		rest = after
 	}
-	return false
 }
 
 // inspect returns the addresses in a payload. Prepare may have produced anything, so it need not be valid.
 func inspect(payload []byte) (endpoint string, copies []string) {
-	if !MayHaveAddresses(payload) || !json.Valid(payload) {
+	if !MayHaveAddresses(payload) || !strictjson.Valid(payload) {
 		return "", nil
 	}
 	return addressesIn(payload)

@@ -28,7 +28,8 @@ type Message struct {
 	// Legacy is copied from the delivery.
 	Legacy bool
 
-	fields map[string]string // lower-case address → its first position, such as "cc[1]"
+	fields  map[string]string // lower-case address → its first position, such as "cc[1]"
+	encoded map[*byte][]byte  // by the first byte of an attachment's content; see Encoded
 }
 
 // Parser is [Parse] with a vendor's further rules.
@@ -66,6 +67,7 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if leftOut := members.LeftOut(d.Payload); leftOut != "" {
 		m.Warn(leftOut)
 	}
+	m.findEncoded(d.Payload)
 	for i, a := range m.Attachments {
 		m.Attachments[i].Type = mediaType(a, d.Legacy)
 	}

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/internal/email"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
@@ -16,14 +18,22 @@ import (
 type Files struct {
 	placeholder []byte // random, so that no payload can contain it
 	contents    [][]byte
+	encoded     [][]byte // of each content, or nil
 }
 
 // Add returns the placeholder to marshal instead of content. Files must be added in the order of the JSON.
-func (f *Files) Add(content []byte) []byte {
+func (f *Files) Add(content []byte) []byte { return f.add(content, nil) }
+
+// Attach is like Add for one of m's attachments.
+func (f *Files) Attach(m *email.Message, a message.Attachment) []byte {
+	return f.add(a.Content, m.Encoded(a))
+}
+
+func (f *Files) add(content, encoded []byte) []byte {
 	if f.placeholder == nil {
 		f.placeholder = []byte(rand.Text())
 	}
-	f.contents = append(f.contents, content)
+	f.contents, f.encoded = append(f.contents, content), append(f.encoded, encoded)
 	return f.placeholder
 }
 
@@ -43,7 +53,12 @@ func (f *Files) PostJSON(ctx context.Context, url string, value any) (*http.Requ
 	}
 	body := append(make([]byte, 0, size), parts[0]...)
 	for i, content := range f.contents {
-		body = append(base64.StdEncoding.AppendEncode(body, content), parts[i+1]...)
+		if f.encoded[i] != nil {
+			body = append(body, f.encoded[i]...)
+		} else {
+			body = base64.StdEncoding.AppendEncode(body, content)
+		}
+		body = append(body, parts[i+1]...)
 	}
 	return vendorapi.Post(ctx, url, "application/json", bytes.NewReader(body))
 }

@@ -71,16 +71,16 @@ func body(m email.Message) part {
 	}
 	for _, a := range m.Attachments {
 		if a.ContentID != "" {
-			inline = append(inline, file("inline", a, m.Legacy))
+			inline = append(inline, file("inline", a, &m))
 		} else {
-			files = append(files, file("attachment", a, m.Legacy))
+			files = append(files, file("attachment", a, &m))
 		}
 	}
 	if invitation, ok := m.Invitation(); ok {
 		// Outlook looks for the calendar among the top-level alternatives. Other clients use the attached copy.
 		last := len(texts) - 1
 		texts[last], inline = multipart("related", texts[last], inline), nil
-		texts = append(texts, binary(invitation.Type, invitation.Content))
+		texts = append(texts, binary(invitation.Type, invitation, &m))
 	}
 	return multipart("mixed", multipart("related", multipart("alternative", texts[0], texts[1:]), inline), files)
 }
@@ -161,7 +161,7 @@ func literalPrefix(s string, limit int) (n int) {
 }
 
 // file names the attachment twice: by RFC 2231, and with encoded words for clients that do not support it.
-func file(disposition string, a message.Attachment, legacy bool) part {
+func file(disposition string, a message.Attachment, m *email.Message) part {
 	return func(b *bytes.Buffer) {
 		header := disposition + `; filename="` + a.Name + `"`
 		encoded := mime.BEncoding.Encode("UTF-8", a.Name)
@@ -175,13 +175,13 @@ func file(disposition string, a message.Attachment, legacy bool) part {
 		name := `; name="` + encoded + `"`
 		// An attached email must not be base64-encoded (RFC 2046, section 5.2.1), and many parsers do not decode it.
 		switch base, _, _ := mime.ParseMediaType(a.Type); {
-		case base != "message/rfc822" || legacy:
-			binary(a.Type+name, a.Content)(b)
+		case base != "message/rfc822" || m.Legacy:
+			binary(a.Type+name, a, m)(b)
 		case is7Bit(a.Content):
 			b.WriteString("Content-Type: " + a.Type + name + "\r\nContent-Transfer-Encoding: 7bit\r\n\r\n")
 			b.Write(a.Content)
 		default:
-			binary("application/octet-stream"+name, a.Content)(b)
+			binary("application/octet-stream"+name, a, m)(b)
 		}
 	}
 }
@@ -198,10 +198,17 @@ func is7Bit(content []byte) bool {
 	return true
 }
 
-func binary(mediaType string, content []byte) part {
+func binary(mediaType string, a message.Attachment, m *email.Message) part {
 	return func(b *bytes.Buffer) {
 		b.WriteString("Content-Type: " + mediaType + "\r\nContent-Transfer-Encoding: base64\r\n\r\n")
-		for line := range slices.Chunk(content, base64LineBytes) {
+		if encoded := m.Encoded(a); encoded != nil {
+			for line := range slices.Chunk(encoded, lineLength) {
+				b.Write(line)
+				b.WriteString("\r\n")
+			}
+			return
+		}
+		for line := range slices.Chunk(a.Content, base64LineBytes) {
 			b.Write(base64.StdEncoding.AppendEncode(b.AvailableBuffer(), line))
 			b.WriteString("\r\n")
 		}
