@@ -6,19 +6,14 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // Values of user_notices.state. Each implies the ones before it.
@@ -378,132 +373,4 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 		return 0, err
 	}
 	return changed, nil
-}
-
-// skipRead cancels a job whose inbox item has been read, and removes read and retracted items from a digest. It must run before
-// rendering.
-func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
-	unlessRead := h.unlessRead(d.Category, d.Channel)
-	if d.User == "" || d.Sensitive || !unlessRead && len(d.Items) == 0 { // a sensitive job has no item
-		return nil
-	}
-	var gone map[uuid.UUID]obsolete
-	err := h.c.read(ctx, "check for read items", func(q store.Querier) (err error) {
-		gone, err = h.c.obsoleteJobs(ctx, q, d, unlessRead)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	if len(gone) >= max(len(d.Items), 1) {
-		for o := range maps.Values(gone) {
-			if o.retractedAt.IsZero() {
-				return notifyq.Skip("read")
-			}
-		}
-		return notifyq.Skip(notifyq.ReasonRetracted)
-	}
-	// Later reads are ignored, because vendors require the same content in every attempt. A retraction outranks that: a vendor
-	// compares the content with an attempt that it has accepted, so its refusal loses no message.
-	kept := slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
-		switch o := gone[item.ID]; {
-		case unlessRead && !o.readAt.IsZero() && o.readAt.Before(d.FirstAttemptAt):
-			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRead, Since: o.readAt})
-		case !o.retractedAt.IsZero():
-			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRetracted, Since: o.retractedAt})
-		default:
-			return false
-		}
-		return true
-	})
-	if len(kept) == len(d.Items) {
-		return nil
-	}
-	items := make([]digest.Item, len(kept))
-	for i, item := range kept {
-		items[i] = digest.Item(item)
-	}
-	d.Items = kept
-	d.Payload, err = digest.Rewrite(string(d.Channel), d.DigestKey, items)
-	return err
-}
-
-const (
-	// A fallback belongs to the notice of its primary.
-	noticeKeysSQL = `
-select j.id, coalesce((select p.idempotency_key from @notifications p where p.id = j.fallback_for), j.idempotency_key, '')
-  from @notifications j where j.id = any($1::text[]::uuid[])`
-	// An item that was marked as unread again still counts as read, because the user knows it.
-	obsoleteNoticesSQL = `
-select x.key, n.read_at, n.retracted_at from @users u cross join unnest($3::text[]) x (key)
- cross join lateral (select * from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = x.key offset 0) n
- where u.tenant = $1 and u.id = $2 and (n.retracted_at is not null or $4::boolean and n.read_at is not null)`
-)
-
-// obsolete says why a job need not be sent.
-type obsolete struct {
-	readAt      time.Time // when its inbox item was first read
-	retractedAt time.Time
-}
-
-// obsoleteJobs returns d, or the items of a digest, if their notices were retracted or, with unlessRead, read.
-func (c *Client) obsoleteJobs(ctx context.Context, q store.Querier, d *notifyq.Delivery, unlessRead bool) (map[uuid.UUID]obsolete, error) {
-	var ids, notices []string
-	for _, item := range d.Items {
-		ids = append(ids, item.ID.String())
-	}
-	if ids == nil {
-		ids = []string{d.Key.String()}
-	}
-	var id uuid.UUID
-	var key string
-	jobs := map[string][]uuid.UUID{} // by the notice's key
-	err := c.query(ctx, q, noticeKeysSQL, []any{ids}, []any{&id, &key}, func() error {
-		notice := noticeKeyOf(key)
-		jobs[notice], notices = append(jobs[notice], id), append(notices, notice)
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	var at, retracted pgtype.Timestamptz
-	gone := map[uuid.UUID]obsolete{}
-	err = c.query(ctx, q, obsoleteNoticesSQL, []any{d.Tenant, d.User, notices, unlessRead}, []any{&key, &at, &retracted}, func() error {
-		for _, job := range jobs[key] {
-			gone[job] = obsolete{at.Time, retracted.Time}
-		}
-		return nil
-	})
-	return gone, err
-}
-
-const (
-	unreadItemsSQL = `
-select j.unread_items, (select u.ref from @users u where u.tenant = $2 and u.id = $3) from @notifications j where j.id = $1::uuid`
-	keepUnreadSQL = `update @notifications j set unread_items = coalesce(j.unread_items, $2::smallint) where j.id = $1::uuid returning j.unread_items`
-)
-
-// withUnread lets templates read .User.Unread. The first attempt that reads it stores it with the job, for the later ones.
-func (h *hooks) withUnread(ctx context.Context, d *notifyq.Delivery) context.Context {
-	if d.User == "" {
-		return ctx
-	}
-	return content.WithUnread(ctx, sync.OnceValues(func() (int, error) {
-		c := h.c
-		var unread pgtype.Int2
-		var ref uuid.UUID
-		err := c.read(ctx, "count unread items", func(q store.Querier) error {
-			return c.query(ctx, q, unreadItemsSQL, []any{d.Key, d.Tenant, d.User}, []any{&unread, &ref}, nil)
-		})
-		if err != nil || unread.Valid {
-			return int(unread.Int16), err
-		}
-		found, err := c.summaries(ctx, []uuid.UUID{ref})
-		if err == nil {
-			err = c.atomically(ctx, "count unread items", func(q store.Querier) error {
-				return c.query(ctx, q, keepUnreadSQL, []any{d.Key, found[ref].Unread}, []any{&unread}, nil)
-			})
-		}
-		return int(unread.Int16), err
-	}))
 }

@@ -34,7 +34,7 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker.tx = nil
 	worker.sqlTx = nil
 	worker.broken = nil
-	h := &hooks{c: &worker}
+	h := &hooks{c: &worker, inbox: newInboxReads(&worker)}
 	h.cache.Store(new(cachedCategories))
 	h.stages = &userStages{
 		Queue: c.root, Resolve: h.resolve, SkipRead: h.skipRead, Render: h.render, NeedsPrepare: h.needsPrepare, PrepareOnly: h.prepareOnly,
@@ -83,6 +83,7 @@ func around[T any](stages *userStages, before, own, after func(context.Context, 
 type hooks struct {
 	c      *Client
 	stages *userStages
+	inbox  *inboxReads
 	cache  atomic.Pointer[cachedCategories] // refreshed by resolve, which a user's job passes first
 }
 
@@ -145,14 +146,16 @@ func keepSubscription(d *notifyq.Delivery) {
 	if d.User == "" || len(d.Items) == 0 {
 		return
 	}
-	var item, whole struct{ Subscription json.RawMessage }
-	if json.Unmarshal(d.Items[len(d.Items)-1].Payload, &item) != nil || item.Subscription == nil {
+	item := d.Items[len(d.Items)-1].Payload
+	if !strictjson.Valid(item) {
+		return
+	}
+	subscription := strictjson.Member(item, "subscription")
+	if subscription == nil || !strictjson.Valid(d.Payload) || strictjson.Member(d.Payload, "subscription") != nil {
 		return
 	}
 	for range strictjson.Members(d.Payload) { // only an object has members
-		if json.Unmarshal(d.Payload, &whole) == nil && whole.Subscription == nil {
-			d.Payload = strictjson.WithMember(d.Payload, "subscription", item.Subscription)
-		}
+		d.Payload = strictjson.WithMember(d.Payload, "subscription", subscription)
 		return
 	}
 }

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -54,16 +56,32 @@ var (
 
 // Items returns the items in a digest's payload.
 func Items(stored []byte) ([]Item, error) {
-	var p payload
-	err := json.Unmarshal(stored, &p)
-	return p.Digest.Items, err
+	if !strictjson.Valid(stored) {
+		return nil, errors.New("the digest is not valid JSON")
+	}
+	var items []Item
+	for _, object := range strictjson.Elements(strictjson.Member(strictjson.Member(stored, "digest"), "items")) {
+		m := maps.Collect(strictjson.Members(object))
+		item := Item{Payload: bytes.Clone(m["payload"])}
+		if err := cmp.Or(json.Unmarshal(m["id"], &item.ID), json.Unmarshal(m["scheduledAt"], &item.ScheduledAt)); err != nil {
+			return nil, err
+		}
+		items = append(items, item)
+	}
+	return items, nil
 }
 
 // HasTemplates reports whether payload is a digest's, with an item that names a template.
 func HasTemplates(payload []byte) bool {
-	var p struct{ Digest struct{ Items []Item } }
-	_ = json.Unmarshal(payload, &p) // Prepare may have produced any other value
-	return slices.ContainsFunc(p.Digest.Items, func(item Item) bool { return content.IsTemplate(item.Payload) })
+	if !content.MayBeTemplate(payload) {
+		return false
+	}
+	for _, object := range strictjson.Elements(strictjson.Member(membersOf(payload)["digest"], "items")) {
+		if content.IsTemplate(strictjson.Member(object, "payload")) {
+			return true
+		}
+	}
+	return false
 }
 
 // maxAttachments is the limit of an email, as in package message.
@@ -232,11 +250,14 @@ func list(texts []string, limit limits, words Words) string {
 	return strings.Join(lines, "\n")
 }
 
-type members map[string]json.RawMessage
+type members map[string][]byte
 
-func membersOf(payload []byte) (m members) {
-	_ = json.Unmarshal(payload, &m) // any other JSON value has no members
-	return m
+// membersOf returns no members for anything but a JSON object.
+func membersOf(payload []byte) members {
+	if !strictjson.Valid(payload) {
+		return nil
+	}
+	return maps.Collect(strictjson.Members(payload))
 }
 
 // slackElement matches the start of a mention or link in Slack.

@@ -1,0 +1,266 @@
+package users
+
+// This file has what a worker reads about a user's inbox just before it sends a job. The jobs that are being prepared at the same
+// time share each statement.
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/groupcommit"
+	"github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
+)
+
+// A userJob is a job, or an item of a digest, with its user.
+type userJob struct {
+	id           uuid.UUID
+	tenant, user string
+}
+
+type (
+	obsoleteCall = groupcommit.Call[[]userJob, map[uuid.UUID]obsolete]
+	unreadCall   = groupcommit.Call[userJob, int]
+)
+
+// inboxReads has the shared statements of one worker.
+type inboxReads struct {
+	obsolete groupcommit.Group[[]userJob, map[uuid.UUID]obsolete]
+	unread   groupcommit.Group[userJob, int]
+}
+
+func newInboxReads(c *Client) *inboxReads {
+	r := &inboxReads{}
+	r.obsolete.Run, r.obsolete.Name = c.findObsolete, "check for read items"
+	r.obsolete.Logger, r.obsolete.Unshared = c.core.Log, c.core.Hooked
+	r.obsolete.Size = func(jobs []userJob) int { return len(jobs) << 12 } // about 2,000 jobs for a statement
+	r.unread.Run, r.unread.Name = c.countUnread, "count unread items"
+	r.unread.Logger, r.unread.Unshared = c.core.Log, c.core.Hooked
+	r.unread.Alone = c.countUnreadAlone
+	return r
+}
+
+// skipRead cancels a job whose inbox item has been read, and removes read and retracted items from a digest. It must run before
+// rendering.
+func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
+	unlessRead := h.unlessRead(d.Category, d.Channel)
+	if d.User == "" || d.Sensitive || !unlessRead && len(d.Items) == 0 { // a sensitive job has no item
+		return nil
+	}
+	gone, err := h.obsoleteJobs(ctx, d, unlessRead)
+	if err != nil {
+		return err
+	}
+	if len(gone) >= max(len(d.Items), 1) {
+		for o := range maps.Values(gone) {
+			if o.retractedAt.IsZero() {
+				return notifyq.Skip("read")
+			}
+		}
+		return notifyq.Skip(notifyq.ReasonRetracted)
+	}
+	// Later reads are ignored, because vendors require the same content in every attempt. A retraction outranks that: a vendor
+	// compares the content with an attempt that it has accepted, so its refusal loses no message.
+	kept := slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
+		switch o := gone[item.ID]; {
+		case unlessRead && !o.readAt.IsZero() && o.readAt.Before(d.FirstAttemptAt):
+			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRead, Since: o.readAt})
+		case !o.retractedAt.IsZero():
+			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRetracted, Since: o.retractedAt})
+		default:
+			return false
+		}
+		return true
+	})
+	if len(kept) == len(d.Items) {
+		return nil
+	}
+	items := make([]digest.Item, len(kept))
+	for i, item := range kept {
+		items[i] = digest.Item(item)
+	}
+	d.Items = kept
+	d.Payload, err = digest.Rewrite(string(d.Channel), d.DigestKey, items)
+	return err
+}
+
+const (
+	// A fallback belongs to the notice of its primary.
+	noticeKeysSQL = `
+select j.id, coalesce((select p.idempotency_key from @notifications p where p.id = j.fallback_for), j.idempotency_key, '')
+  from @notifications j where j.id = any($1::text[]::uuid[])`
+	// An item that was marked as unread again still counts as read, because the user knows it.
+	obsoleteNoticesSQL = `
+select x.job::uuid, n.read_at, n.retracted_at from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (job, tenant, id, key)
+ cross join lateral (select u.tenant, u.ref from @users u where u.tenant = x.tenant and u.id = x.id offset 0) u
+ cross join lateral (select * from @user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = x.key offset 0) n
+ where n.retracted_at is not null or n.read_at is not null`
+)
+
+// obsolete says why a job need not be sent.
+type obsolete struct {
+	readAt      time.Time // when its inbox item was first read
+	retractedAt time.Time
+}
+
+// obsoleteJobs returns d, or the items of a digest, if their notices were retracted or, with unlessRead, read.
+func (h *hooks) obsoleteJobs(ctx context.Context, d *notifyq.Delivery, unlessRead bool) (map[uuid.UUID]obsolete, error) {
+	var jobs []userJob
+	for _, item := range d.Items {
+		jobs = append(jobs, userJob{item.ID, d.Tenant, d.User})
+	}
+	if jobs == nil {
+		jobs = []userJob{{d.Key, d.Tenant, d.User}}
+	}
+	found, err := h.inbox.obsolete.Do(ctx, jobs)
+	gone := map[uuid.UUID]obsolete{}
+	for _, j := range jobs {
+		if o, ok := found[j.id]; ok && (unlessRead || !o.retractedAt.IsZero()) {
+			gone[j.id] = o
+		}
+	}
+	return gone, h.c.mapError(h.inbox.obsolete.Name, err)
+}
+
+// findObsolete gives every call the results of all.
+func (c *Client) findObsolete(ctx context.Context, calls []*obsoleteCall) (separate []*obsoleteCall) {
+	jobs := map[uuid.UUID]userJob{}
+	var ids []string
+	for _, call := range calls {
+		for _, j := range call.Request {
+			jobs[j.id], ids = j, append(ids, j.id.String())
+		}
+	}
+	var id uuid.UUID
+	var key string
+	var notices columns
+	err := c.query(ctx, c.pool, noticeKeysSQL, []any{ids}, []any{&id, &key}, func() error {
+		notices.add(id.String(), jobs[id].tenant, jobs[id].user, noticeKeyOf(key))
+		return nil
+	})
+	found := map[uuid.UUID]obsolete{}
+	if err == nil && len(notices) > 0 {
+		var read, retracted pgtype.Timestamptz
+		err = c.query(ctx, c.pool, obsoleteNoticesSQL, notices.args(), []any{&id, &read, &retracted}, func() error {
+			found[id] = obsolete{read.Time, retracted.Time}
+			return nil
+		})
+	}
+	for _, call := range calls {
+		call.Result, call.Err = found, err
+	}
+	return nil
+}
+
+const (
+	unreadItemsSQL = `
+select x.n, (select j.unread_items from @notifications j where j.id = x.job::uuid),
+       (select u.ref from @users u where u.tenant = x.tenant and u.id = x.id)
+  from unnest($1::text[], $2::text[], $3::text[]) with ordinality x (job, tenant, id, n)`
+	// A locked job must not delay the others.
+	keepUnreadCountsSQL = `
+with free as materialized (select j.id from @notifications j where j.id = any($1::text[]::uuid[]) for no key update skip locked)
+update @notifications j set unread_items = coalesce(j.unread_items, x.unread::smallint)
+  from unnest($1::text[], $2::text[]) x (job, unread)
+ where j.id = any(array[x.job::uuid]) and x.job::uuid in (select id from free)
+returning j.id, j.unread_items`
+	keepUnreadSQL = `update @notifications j set unread_items = coalesce(j.unread_items, $2::smallint) where j.id = $1::uuid returning j.unread_items`
+)
+
+// withUnread lets templates read .User.Unread. The first attempt that reads it stores it with the job, for the later ones.
+func (h *hooks) withUnread(ctx context.Context, d *notifyq.Delivery) context.Context {
+	if d.User == "" {
+		return ctx
+	}
+	return content.WithUnread(ctx, sync.OnceValues(func() (int, error) {
+		n, err := h.inbox.unread.Do(ctx, userJob{d.Key, d.Tenant, d.User})
+		return n, h.c.mapError(h.inbox.unread.Name, err)
+	}))
+}
+
+// storedUnread sets the results of the calls whose jobs have a count. It returns the users of the others.
+func (c *Client) storedUnread(ctx context.Context, calls []*unreadCall) (refs map[*unreadCall]uuid.UUID, err error) {
+	var jobs columns
+	for _, call := range calls {
+		jobs.add(call.Request.id.String(), call.Request.tenant, call.Request.user)
+	}
+	var n int
+	var unread pgtype.Int2
+	var ref pgtype.UUID
+	refs = map[*unreadCall]uuid.UUID{}
+	return refs, c.query(ctx, c.pool, unreadItemsSQL, jobs.args(), []any{&n, &unread, &ref}, func() error {
+		if calls[n-1].Result = int(unread.Int16); !unread.Valid {
+			refs[calls[n-1]] = ref.Bytes
+		}
+		return nil
+	})
+}
+
+// countUnread returns the calls that need a lock: their job is locked, or their inbox has items to show or to expire.
+func (c *Client) countUnread(ctx context.Context, calls []*unreadCall) (separate []*unreadCall) {
+	refs, err := c.storedUnread(ctx, calls)
+	var kept map[uuid.UUID]int
+	if err == nil && len(refs) > 0 {
+		kept, err = c.keepUnread(ctx, refs)
+	}
+	for _, call := range calls {
+		_, counted := refs[call]
+		switch n, ok := kept[call.Request.id]; {
+		case err != nil:
+			call.Err = err
+		case ok:
+			call.Result = n
+		case counted:
+			separate = append(separate, call)
+		}
+	}
+	return separate
+}
+
+// keepUnread stores the counts that need no lock, and returns them by job.
+func (c *Client) keepUnread(ctx context.Context, refs map[*unreadCall]uuid.UUID) (kept map[uuid.UUID]int, err error) {
+	found := map[uuid.UUID]summary{}
+	due, err := c.readSummaries(ctx, c.pool, slices.Collect(maps.Values(refs)), found)
+	var counts columns
+	for call, ref := range refs {
+		if !slices.Contains(due, ref) {
+			counts.add(call.Request.id.String(), strconv.Itoa(found[ref].Unread))
+		}
+	}
+	if err != nil || len(counts) == 0 {
+		return nil, err
+	}
+	var id uuid.UUID
+	var n int
+	err = c.atomically(ctx, "count unread items", func(q store.Querier) error {
+		kept = map[uuid.UUID]int{}
+		return c.query(ctx, q, keepUnreadCountsSQL, counts.args(), []any{&id, &n}, func() error {
+			kept[id] = n
+			return nil
+		})
+	})
+	return kept, err
+}
+
+func (c *Client) countUnreadAlone(ctx context.Context, call *unreadCall) {
+	refs, err := c.storedUnread(ctx, []*unreadCall{call})
+	var found map[uuid.UUID]summary
+	if err == nil && len(refs) > 0 {
+		found, err = c.summaries(ctx, []uuid.UUID{refs[call]})
+	}
+	if err == nil && len(refs) > 0 {
+		err = c.atomically(ctx, "count unread items", func(q store.Querier) error {
+			return c.query(ctx, q, keepUnreadSQL, []any{call.Request.id, found[refs[call]].Unread}, []any{&call.Result}, nil)
+		})
+	}
+	call.Err = err
+}
