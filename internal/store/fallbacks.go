@@ -8,8 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
-
-	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
 // A fallback is a pending job that is due at its deadline. The SQL function decide_fallbacks chooses between it and its
@@ -40,37 +38,59 @@ type fallbackRow struct {
 	primary uuid.UUID
 }
 
-func (f *fallbackRow) body() pgtype.Text {
-	switch {
-	case f.Packed == nil || f.Sensitive:
-		return text(string(f.Payload))
-	case f.Templated: // the payload is already in contents, and add_fallback only looks for this member
-		return text(`{"` + content.TemplateMember + `":null}`)
-	}
-	return pgtype.Text{}
-}
-
-func (f *fallbackRow) manifest() pgtype.Text {
-	if f.Packed == nil {
-		return pgtype.Text{}
-	}
-	return text(string(f.storedPayload()))
-}
-
 var fallbackColumns = columns[fallbackRow]{
 	{"job", "uuid", of(func(f *fallbackRow) pgtype.UUID { return pgUUID(f.primary) })},
 	{"after_us", "bigint", of(func(f *fallbackRow) pgtype.Int8 { return int8(micros(f.After)) })},
 	{"channel", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.Channel) })},
 	{"recipient", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.Recipient) })},
 	{"recipient_key", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.RecipientKey) })},
-	{"body", "text", of((*fallbackRow).body)},
-	{"manifest", "text", of((*fallbackRow).manifest)},
+	{"payload", "text", of(func(f *fallbackRow) pgtype.Text { return text(string(f.storedPayload())) })},
+	{"sensitive_payload", "text", of(func(f *fallbackRow) pgtype.Text { return pgtype.Text{String: f.sensitivePayload(), Valid: f.Sensitive} })},
+	{"packed", "boolean", of(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Packed != nil, Valid: true} })},
+	{"templated", "boolean", of(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Templated, Valid: f.Templated} })},
 	{"expiry", "timestamptz", of(func(f *fallbackRow) pgtype.Timestamptz { return optionalTime(f.ExpiresAt) })},
 }
 
+func (f *fallbackRow) sensitivePayload() string {
+	if !f.Sensitive {
+		return ""
+	}
+	return string(f.Payload)
+}
+
+// addFallbacksSQL stores the same rows as the SQL function add_fallback, which takes four statements for each fallback.
 var addFallbacksSQL = register(`
-select job, @add_fallback(job, after_us, channel, recipient, recipient_key, body::json, manifest::json, expiry)
-  from (select {unnested}) f`, fallbackColumns.parts(1)...)
+with queued as (
+    update @notification_queue q set on_ambiguous = q.on_ambiguous | 2
+      from (select {unnested}) f
+     where q.id = any(array[f.job])
+    returning f.*, q.next_attempt_at, q.subqueue,
+              (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
+), fallbacks as (
+    update @notifications p set on_ambiguous = p.on_ambiguous | 2, fallback_id = f.id
+      from queued f
+     where p.id = any(array[f.job])
+    returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
+              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at,
+              least(f.next_attempt_at + coalesce(nullif(f.after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at) as deadline,
+              (p.on_ambiguous & 3) + case when f.packed then {packed} else 0 end
+              + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
+), stored as (
+    insert into @notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
+                                priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,
+                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
+    select id, tenant, 'fallback:' || job, decode('00', 'hex'), recipient, recipient_key, channel, payload::json,
+           priority, scheduled_at, expires_at, max_attempts, flags, trace_context, created_at, null::boolean,
+           group_name, category, time_zone, sensitive, job, after_us, user_id, templated
+      from fallbacks
+), waiting as (
+    insert into @notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
+                                     updated_at, subqueue, waits_for, sensitive_payload, deadline_at)
+    select id, tenant, channel, priority, deadline, expires_at, max_attempts, flags,
+           created_at, concat(replace(subqueue, '#~t', ''), case when templated then '#~t' end), 'fallback', sensitive_payload::json, deadline
+      from fallbacks
+)
+select job, id from fallbacks`, fallbackColumns.parts(1)...)
 
 // addFallbacks stores the fallbacks of the jobs that were inserted, and sets their FallbackID.
 func (s *Store) addFallbacks(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int, inserted []Inserted) error {

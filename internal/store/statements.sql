@@ -168,8 +168,76 @@ select u.tenant from generate_series($3::int, $4::int) d
 insert into "notifyq".notifyqtest_advances values ($1);
 
 -- name: store.addFallbacksSQL
-select job, "notifyq".add_fallback(job, after_us, channel, recipient, recipient_key, body::json, manifest::json, expiry)
-  from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as body, unnest($7::text[]) as manifest, unnest($8::timestamptz[]) as expiry) f;
+with queued as (
+    update "notifyq".notification_queue q set on_ambiguous = q.on_ambiguous | 2
+      from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry) f
+     where q.id = any(array[f.job])
+    returning f.*, q.next_attempt_at, q.subqueue,
+              (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
+), fallbacks as (
+    update "notifyq".notifications p set on_ambiguous = p.on_ambiguous | 2, fallback_id = f.id
+      from queued f
+     where p.id = any(array[f.job])
+    returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
+              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at,
+              least(f.next_attempt_at + coalesce(nullif(f.after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at) as deadline,
+              (p.on_ambiguous & 3) + case when f.packed then 4 else 0 end
+              + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
+), stored as (
+    insert into "notifyq".notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
+                                priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,
+                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
+    select id, tenant, 'fallback:' || job, decode('00', 'hex'), recipient, recipient_key, channel, payload::json,
+           priority, scheduled_at, expires_at, max_attempts, flags, trace_context, created_at, null::boolean,
+           group_name, category, time_zone, sensitive, job, after_us, user_id, templated
+      from fallbacks
+), waiting as (
+    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
+                                     updated_at, subqueue, waits_for, sensitive_payload, deadline_at)
+    select id, tenant, channel, priority, deadline, expires_at, max_attempts, flags,
+           created_at, concat(replace(subqueue, '#~t', ''), case when templated then '#~t' end), 'fallback', sensitive_payload::json, deadline
+      from fallbacks
+)
+select job, id from fallbacks;
+
+-- name: store.addFallbacksSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), queued as (
+    update "notifyq".notification_queue q set on_ambiguous = q.on_ambiguous | 2
+      from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry) f
+     where q.id = any(array[f.job])
+    returning f.*, q.next_attempt_at, q.subqueue,
+              (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
+), fallbacks as (
+    update "notifyq".notifications p set on_ambiguous = p.on_ambiguous | 2, fallback_id = f.id
+      from queued f
+     where p.id = any(array[f.job])
+    returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
+              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at,
+              least(f.next_attempt_at + coalesce(nullif(f.after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at) as deadline,
+              (p.on_ambiguous & 3) + case when f.packed then 4 else 0 end
+              + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
+), stored_rows (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy, group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated) as materialized (
+    select * from (select id, tenant, 'fallback:' || job, decode('00', 'hex'), recipient, recipient_key, channel, payload::json,
+           priority, scheduled_at, expires_at, max_attempts, flags, trace_context, created_at, null::boolean,
+           group_name, category, time_zone, sensitive, job, after_us, user_id, templated
+      from fallbacks
+) r (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
+                                priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,
+                                group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
+), stored as (
+    insert into "notifyq".notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy, group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated)
+    select * from stored_rows where not exists (select from "notifyq".schema_version limit 0)
+    ), waiting_rows (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, subqueue, waits_for, sensitive_payload, deadline_at) as materialized (
+    select * from (select id, tenant, channel, priority, deadline, expires_at, max_attempts, flags,
+           created_at, concat(replace(subqueue, '#~t', ''), case when templated then '#~t' end), 'fallback', sensitive_payload::json, deadline
+      from fallbacks
+) r (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous,
+                                     updated_at, subqueue, waits_for, sensitive_payload, deadline_at)
+), waiting as (
+    insert into "notifyq".notification_queue (id, tenant, channel, priority, next_attempt_at, expires_at, max_attempts, on_ambiguous, updated_at, subqueue, waits_for, sensitive_payload, deadline_at)
+    select * from waiting_rows where not exists (select from "notifyq".schema_version limit 0)
+    )
+select job, id from fallbacks;
 
 -- name: store.addOutcomesSQL
 insert into "notifyq".outcome_minutes as m (worker, outcome, channel, count, late_total, late_most)
@@ -9308,6 +9376,13 @@ select j.id, j.fallback_for is not null
          order by j.idempotency_key offset 0) j
  where strpos(substr(j.idempotency_key, length($2::text || $3::text)), $3::text) = 0;
 
+-- name: users.keepUnreadCountsSQL
+with free as materialized (select j.id from "notifyq".notifications j where j.id = any($1::text[]::uuid[]) for no key update skip locked)
+update "notifyq".notifications j set unread_items = coalesce(j.unread_items, x.unread::smallint)
+  from unnest($1::text[], $2::text[]) x (job, unread)
+ where j.id = any(array[x.job::uuid]) and x.job::uuid in (select id from free)
+returning j.id, j.unread_items;
+
 -- name: users.keepUnreadSQL
 update "notifyq".notifications j set unread_items = coalesce(j.unread_items, $2::smallint) where j.id = $1::uuid returning j.unread_items;
 
@@ -9420,9 +9495,10 @@ select n.id from "notifyq".user_notices n where n.group_name = any(array[$2::tex
 select n.id from "notifyq".user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key;
 
 -- name: users.obsoleteNoticesSQL
-select x.key, n.read_at, n.retracted_at from "notifyq".users u cross join unnest($3::text[]) x (key)
+select x.job::uuid, n.read_at, n.retracted_at from unnest($1::text[], $2::text[], $3::text[], $4::text[]) x (job, tenant, id, key)
+ cross join lateral (select u.tenant, u.ref from "notifyq".users u where u.tenant = x.tenant and u.id = x.id offset 0) u
  cross join lateral (select * from "notifyq".user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = x.key offset 0) n
- where u.tenant = $1 and u.id = $2 and (n.retracted_at is not null or $4::boolean and n.read_at is not null);
+ where n.retracted_at is not null or n.read_at is not null;
 
 -- name: users.olderJobsOfKeySQL
 select j.id, j.fallback_for is not null
@@ -9755,7 +9831,9 @@ rollback to savepoint notifyq_marks;
 select true from "notifyq".user_notices n where n.tenant = $1 and n.content is not null and n.group_name is null limit 1;
 
 -- name: users.unreadItemsSQL
-select j.unread_items, (select u.ref from "notifyq".users u where u.tenant = $2 and u.id = $3) from "notifyq".notifications j where j.id = $1::uuid;
+select x.n, (select j.unread_items from "notifyq".notifications j where j.id = x.job::uuid),
+       (select u.ref from "notifyq".users u where u.tenant = x.tenant and u.id = x.id)
+  from unnest($1::text[], $2::text[], $3::text[]) with ordinality x (job, tenant, id, n);
 
 -- name: users.upcomingNoticeSQL
 select n.id from "notifyq".user_notices n

@@ -1,8 +1,10 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -313,6 +316,59 @@ func TestFallbackIsValidatedAndFingerprinted(t *testing.T) {
 		require.ErrorIs(t, err, notifyq.ErrKeyReused)
 	}
 	require.Equal(t, 2, b.count("@notifications"))
+}
+
+func TestGoAndSQLStoreTheSameFallbacks(t *testing.T) {
+	t.Parallel()
+	b, due := newBundle(t), time.Now().Add(time.Hour).Truncate(time.Second)
+	large := `"text":"` + randomBase64(0, 70_000) + `"`
+	options := []func(*notifyq.Notification){
+		func(n *notifyq.Notification) { n.Sensitive = true },
+		func(n *notifyq.Notification) { n.User, n.OnAmbiguous = "ann", notifyq.AmbiguousPark },
+		func(n *notifyq.Notification) {
+			n.Tenant, n.Payload = "acme", []byte(`{"$notifyqTemplate":{"name":"a"}}`)
+		},
+		func(n *notifyq.Notification) { n.Group, n.Category = "order", "news" },
+		func(n *notifyq.Notification) { n.ExpiresAt, n.Fallback.After = due.Add(time.Minute), 0 },
+		func(n *notifyq.Notification) { n.ExpiresAt, n.Fallback.ExpiresAt = due.Add(day), due.Add(2*day) },
+		func(n *notifyq.Notification) { n.Fallback.Payload = []byte(`{"$notifyqTemplate":{"name":"b"}}`) },
+		func(n *notifyq.Notification) { n.Fallback.Payload = []byte(`{` + large + `}`) },
+		func(n *notifyq.Notification) {
+			n.Fallback.Payload = []byte(`{"$notifyqTemplate":{"name":"b"},` + large + `}`)
+		},
+	}
+	const rowsSQL = `
+select jsonb_agg((to_jsonb(n) - '{id,idempotency_key,request_fingerprint,created_at,fallback_id,fallback_for}'::text[])
+                 || jsonb_build_object('queue', to_jsonb(q) - '{id,updated_at}'::text[]) order by n.id)::text
+  from @notifications n join @notification_queue q using (id) where n.id in ($1, $2)`
+	var requests, primaries []notifyq.Notification
+	for i, first := range options {
+		for k, second := range options[i:] {
+			n := email(fmt.Sprint("go ", i, k))
+			elseSMS(&n)
+			n.SendAt = due
+			n.Fallback.Channel, n.Fallback.Recipient = notifyq.ChannelEmail, "other@example.com"
+			first(&n)
+			second(&n)
+			requests = append(requests, n)
+			n.IdempotencyKey, n.Fallback = fmt.Sprint("sql ", i, k), nil
+			primaries = append(primaries, n)
+		}
+	}
+	stored, err := b.client.ScheduleMany(t.Context(), slices.Concat(requests, primaries))
+	require.NoError(t, err)
+	for i, n := range requests {
+		inGo, primary, f := stored[i], stored[len(requests)+i], n.Fallback
+		require.NoError(t, cmp.Or(inGo.Err, primary.Err))
+		manifest := one[*string](b, `select case when $2 then payload::text end from @notifications where id = $1`,
+			inGo.Job.FallbackID, len(f.Payload) > notifyq.MaxPayloadBytes)
+		expiry := pgtype.Timestamptz{Time: f.ExpiresAt, Valid: !f.ExpiresAt.IsZero()}
+		fallback := one[uuid.UUID](b, `select @add_fallback($1, $2, 'EMAIL', $3, $3, $4::text::json, $5::text::json, $6)`,
+			primary.ID, f.After.Microseconds(), f.Recipient, string(f.Payload), manifest, expiry)
+		require.Equal(t, one[string](b, rowsSQL, primary.ID, fallback), one[string](b, rowsSQL, inGo.ID, inGo.Job.FallbackID), n.IdempotencyKey)
+		require.Equal(t, inGo.ID, b.job(inGo.Job.FallbackID).FallbackFor)
+		require.Equal(t, inGo.Job.FallbackID, b.job(inGo.ID).FallbackID)
+	}
 }
 
 func TestSensitiveFallbackWithEveryDriverAndQueryMode(t *testing.T) {
