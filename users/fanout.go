@@ -2,6 +2,7 @@ package users
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -131,15 +132,20 @@ func (f *fanOut) expand(ctx context.Context) error {
 // errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified.
 var errRaced = errors.New("a concurrent call stored the notice")
 
-// maxOptimistic is the largest audience whose records and jobs share a round trip. A larger one costs too much to store twice.
+// maxOptimistic is the largest audience whose records and jobs share a round trip. A larger one costs too much to store twice, so
+// its jobs are only built while the server stores its records.
 const maxOptimistic = 20
 
 // store writes what plan has chosen.
-func (f *fanOut) store(ctx context.Context) error {
-	if !f.contended && len(f.fresh) <= maxOptimistic {
+func (f *fanOut) store(ctx context.Context) (err error) {
+	switch {
+	case f.contended:
+		err = f.record(ctx)
+	case len(f.fresh) <= maxOptimistic:
 		f.deferRecords()
-	} else if err := f.record(ctx); err != nil {
-		return err
+	default:
+		f.deferRecords()
+		err = f.q.Start(ctx)
 	}
 	var items int64
 	for _, a := range f.fresh {
@@ -147,14 +153,14 @@ func (f *fanOut) store(ctx context.Context) error {
 			items++
 		}
 	}
-	err := f.c.inboxCaps.check(ctx, f.c, f.q, f.inboxCap, items)
+	if err == nil {
+		err = f.c.inboxCaps.check(ctx, f.c, f.q, f.inboxCap, items)
+	}
 	if err == nil {
 		err = f.schedule(ctx)
 	}
-	if err == nil {
-		err = f.q.Flush(ctx) // there may have been no job
-	}
-	if f.raced { // a replay is exempt from refusals too
+	err = cmp.Or(err, f.q.Flush(ctx)) // there may have been no job
+	if f.raced {                      // a replay is exempt from refusals too
 		return errRaced
 	}
 	if err != nil || f.rejected == 0 {
@@ -392,6 +398,9 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 			delete(lost, ref)
 		}
 		f.raced = err == nil && len(lost) > 0
+		if f.raced && !f.contended {
+			return errRaced
+		}
 		return err
 	})
 	return lost

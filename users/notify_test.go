@@ -183,6 +183,12 @@ func TestConcurrentRepeatsNotifyOnce(t *testing.T) {
 	require.ErrorIs(t, err, notifyq.ErrKeyReused)
 	require.Equal(t, 3, a.count("user_notices"))
 	require.Equal(t, []string{"ann@example.com [a]", "ben@example.com [a]", "ben@example.com [b]"}, a.run(0))
+
+	many := a.newsletter(30).To // their jobs are built while their records wait
+	result, err = race(news("c", many[:5]...), news("c", many...))
+	require.NoError(t, err)
+	require.Equal(t, many[:5], result.Replayed)
+	require.Len(t, a.run(0), 30)
 }
 
 func TestLocalTimesFollowEachUsersZone(t *testing.T) {

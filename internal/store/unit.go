@@ -23,9 +23,10 @@ type Unit struct {
 	q         Querier
 	send      func(context.Context, *pgx.Batch) pgx.BatchResults // nil if q cannot pipeline
 	pending   []deferred
-	open      bool      // the transaction or savepoint exists
-	savepoint string    // empty in our own transaction
-	preparing *pgx.Conn // the caller's connection, if it prepares statements; see openSavepoint
+	started   *background // see Start
+	open      bool        // the transaction or savepoint exists
+	savepoint string      // empty in our own transaction
+	preparing *pgx.Conn   // the caller's connection, if it prepares statements; see openSavepoint
 }
 
 // A Lock is an SQL expression of type text that takes locks, and its arguments.
@@ -146,6 +147,7 @@ func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Uni
 		u.Defer(beginUnitSQL, nil, check)
 		u.Defer(`select `+lock.SQL, lock.Args, nil)
 	}
+	defer func() { _ = u.wait() }() // the connection must be free for a rollback
 	if err := do(u); err != nil {
 		return err
 	}
@@ -165,8 +167,48 @@ func (u *Unit) Defer(sql string, args []any, collect func(rows pgx.Rows) error) 
 	u.pending = append(u.pending, deferred{sql, args, collect})
 }
 
+// background is the result of statements that run while the caller prepares the next one.
+type background struct {
+	done     chan struct{}
+	err      error
+	panicked any
+}
+
+// Start is like Flush, but does not wait. The next statement does, and returns the error. The deferred statements' functions run
+// on another goroutine until then. In a caller's transaction, which its hooks may also use, Start waits nevertheless.
+func (u *Unit) Start(ctx context.Context) error {
+	if u.savepoint != "" || u.started != nil {
+		return u.Flush(ctx)
+	}
+	all, b := u.pending, &background{done: make(chan struct{})}
+	u.pending, u.started = nil, b
+	go func() {
+		defer close(b.done)
+		defer func() { b.panicked = recover() }()
+		b.err = u.execute(ctx, all)
+	}()
+	return nil
+}
+
+// wait returns the error of the statements that Start began, once.
+func (u *Unit) wait() error {
+	b := u.started
+	if b == nil {
+		return nil
+	}
+	u.started = nil
+	<-b.done
+	if b.panicked != nil {
+		panic(b.panicked)
+	}
+	return b.err
+}
+
 // Flush runs the deferred statements.
 func (u *Unit) Flush(ctx context.Context) error {
+	if err := u.wait(); err != nil {
+		return err
+	}
 	all := u.pending
 	u.pending = nil
 	if u.open || u.preparing == nil || len(all) <= openingStatements {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -161,4 +162,33 @@ func TestALateCancellationLeavesNothingHalfDone(t *testing.T) {
 			require.Equal(t, want, rows)
 		})
 	}
+}
+
+func TestAUnitWaitsForTheStatementsThatItHasStarted(t *testing.T) {
+	t.Parallel()
+	b, ctx := newTestStore(t), t.Context()
+	failed := errors.New("failed")
+	start := func(collect func() error, then func(u *Unit) error) error {
+		return Atomically(ctx, b.Pool, nil, func(u *Unit) error {
+			began, proceed := make(chan struct{}), make(chan struct{})
+			u.Defer(`select 1`, nil, func(pgx.Rows) error {
+				close(began)
+				<-proceed
+				return collect()
+			})
+			require.NoError(t, u.Start(ctx))
+			<-began
+			close(proceed)
+			return then(u)
+		})
+	}
+	succeed := func(*Unit) error { return nil }
+	require.ErrorIs(t, start(func() error { return failed }, succeed), failed)
+	require.ErrorIs(t, start(func() error { return failed }, func(u *Unit) error { return u.QueryRow(ctx, `select 2`).Scan(new(int)) }), failed)
+	require.PanicsWithValue(t, "tracer", func() { _ = start(func() error { panic("tracer") }, succeed) })
+
+	finished := false
+	require.ErrorIs(t, start(func() error { finished = true; return nil }, func(*Unit) error { return failed }), failed)
+	require.True(t, finished)
+	require.NoError(t, start(func() error { return nil }, succeed))
 }
