@@ -32,6 +32,8 @@ type feature struct {
 	task      func(*task)
 	// parts are further definitions for the email's template.
 	parts string
+	// readsContent means that its cost grows with the size of the mail.
+	readsContent bool
 }
 
 func apply[T any](edit func(*T), to *T) {
@@ -51,7 +53,7 @@ func featureOf(t task) feature {
 }
 
 func features() []feature {
-	return slices.Concat([]feature{{name: plainFeature}}, clientFeatures(), noticeFeatures(), workerFeatures())
+	return slices.Concat([]feature{{name: plainFeature, readsContent: true}}, clientFeatures(), noticeFeatures(), workerFeatures())
 }
 
 func clientFeatures() []feature {
@@ -62,12 +64,12 @@ func clientFeatures() []feature {
 	}
 	return []feature{
 		{name: "ValidateRecipient", client: validateRecipients},
-		{name: "Validate", client: func(cfg *notifyq.ClientConfig) { cfg.Validate = accept }},
+		{name: "Validate", readsContent: true, client: func(cfg *notifyq.ClientConfig) { cfg.Validate = accept }},
 		{name: "ValidateSender", client: func(cfg *notifyq.ClientConfig) {
 			cfg.ValidateSender = func(notifyq.Notification, []string) error { return nil }
 		}},
 		{name: "smtp.Check", client: payloads(smtp.Check)},
-		{name: "own Payloads", client: payloads(func(payload json.RawMessage) error { return smtp.Check(payload) })},
+		{name: "own Payloads", readsContent: true, client: payloads(func(payload json.RawMessage) error { return smtp.Check(payload) })},
 		{name: "RecipientKey", client: func(cfg *notifyq.ClientConfig) {
 			cfg.RecipientKey = func(_ notifyq.Channel, recipient string) string { return strings.ToUpper(recipient) }
 		}},
@@ -93,17 +95,17 @@ func validateRecipients(cfg *notifyq.ClientConfig) {
 
 func noticeFeatures() []feature {
 	return []feature{
-		{name: "sensitive", notice: func(n *users.Notice) { n.Sensitive = true }},
+		{name: "sensitive", readsContent: true, notice: func(n *users.Notice) { n.Sensitive = true }},
 		{name: "group", notice: func(n *users.Notice) { n.Group = "campaign" }},
 		{name: "expiry", notice: func(n *users.Notice) { n.ExpiresAt = time.Now().Add(time.Hour) }},
 		{name: "tenant and inbox", task: func(t *task) { t.Inbox = true }},
 		{name: "UnlessRead", task: func(t *task) { t.Inbox = true }, via: func(v *users.Via) { v.UnlessRead = true }},
 		{name: "User.Unread", task: func(t *task) { t.Inbox = true }, parts: `{{define "text"}}{{.User.Unread}} unread{{end}}`},
-		{name: "digest", via: func(v *users.Via) { v.Digest = time.Second }},
+		{name: "digest", readsContent: true, via: func(v *users.Via) { v.Digest = time.Second }},
 		{name: "fallback", via: func(v *users.Via) { v.Fallback, v.FallbackAfter = notifyq.ChannelSMS, time.Hour }},
-		{name: textFeature, parts: `{{define "text"}}{{.TextFromHTML}}{{end}}`},
+		{name: textFeature, readsContent: true, parts: `{{define "text"}}{{.TextFromHTML}}{{end}}`},
 		{
-			name: "Funcs", parts: `{{define "text"}}{{shout .Data.Edition}}{{end}}`,
+			name: "Funcs", readsContent: true, parts: `{{define "text"}}{{shout .Data.Edition}}{{end}}`,
 			templates: func(cfg *templates.Config) { cfg.Funcs = map[string]any{"shout": strings.ToUpper} },
 		},
 		{name: "Reload", templates: func(cfg *templates.Config) { cfg.Reload = true }},
@@ -118,7 +120,7 @@ func workerFeatures() []feature {
 		{name: "Prepare", worker: func(cfg *notifyq.WorkerConfig) {
 			cfg.Prepare = func(context.Context, *notifyq.Delivery) error { return nil }
 		}},
-		{name: "AllowedRecipients", worker: func(cfg *notifyq.WorkerConfig) { cfg.AllowedRecipients = []string{"@example.test"} }},
+		{name: "AllowedRecipients", readsContent: true, worker: func(cfg *notifyq.WorkerConfig) { cfg.AllowedRecipients = []string{"@example.test"} }},
 		{name: "RateLimits", worker: func(cfg *notifyq.WorkerConfig) { cfg.RateLimits = []notifyq.RateLimit{{Max: 5, Window: time.Hour}} }},
 		{name: "RateShared", worker: func(cfg *notifyq.WorkerConfig) {
 			p := cfg.Providers[notifyq.ChannelEmail]
@@ -136,7 +138,7 @@ func workerFeatures() []feature {
 		{name: "tenant limits", task: func(t *task) { t.Inbox = true }, store: func(ctx context.Context, q *queue) error {
 			return q.client.Limits().Set(ctx, audienceTenant, unreachedLimits(), notifyq.Operation{})
 		}},
-		{name: "suppressions", store: func(ctx context.Context, q *queue) error { return q.fillSuppressions(ctx, 10_000) }},
+		{name: "suppressions", readsContent: true, store: func(ctx context.Context, q *queue) error { return q.fillSuppressions(ctx, 10_000) }},
 		{name: "quiet hours", policy: func(p *notifyq.Policy) { p.TimeZone, p.QuietHours = "UTC", distantQuietHours() }},
 		{name: "category limit", policy: func(p *notifyq.Policy) { p.Limits = []notifyq.CategoryLimit{{Max: 5, Window: time.Hour}} }},
 	}
@@ -147,6 +149,9 @@ func featureCosts(o options) []measurement {
 	costs := func(name, what string, base task) measurement {
 		m := measurement{name: name, what: "client and server CPU with one feature, for " + what, figure: cpuPerMail, least: true}
 		for _, f := range features() {
+			if base.Articles > 0 && !f.readsContent {
+				continue
+			}
 			t := base
 			t.Do, t.Feature = "notifyq mailing", f.name
 			t.SMTP, t.Scheduling = true, true
