@@ -125,8 +125,10 @@
 //
 // # Work that jobs share
 //
-// A worker decodes the same variables once for the jobs that it is sending, if their payloads have 1 to 256 KiB. In HTML, a loop
+// A worker decodes the same variables once for the jobs that it is sending, if their payloads have up to 256 KiB. In HTML, a loop
 // such as {{range .Data.articles}} also runs once. It runs for each job if it has an else, or uses $ or a variable other than its
-// index and element. With Config.Funcs, each job runs every loop and gets its own copy of the variables, so a function may modify
-// its arguments.
+// index and element.
+//
+// One of Config.Funcs may take or return something other than a string, a number, a boolean or a time. Each job then runs every
+// loop and gets its own copy of the variables, so a function may modify its arguments.
 package templates

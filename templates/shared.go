@@ -220,10 +220,13 @@ func (m *templated) dataHash() [sha256.Size]byte {
 	return sha256.Sum256(m.data)
 }
 
-// mayModifyArguments reports whether any of the functions can receive an object or a list.
+// mayModifyArguments reports whether any of the functions can receive an object or a list, or return something that can.
 func mayModifyArguments(funcs map[string]any) bool {
 	for _, function := range funcs {
 		signature := reflect.TypeOf(function)
+		if !isPlain(signature.Out(0)) { // as in {{lists.Sort .Data.items}}
+			return true
+		}
 		for i := range signature.NumIn() {
 			parameter := signature.In(i)
 			if signature.IsVariadic() && i == signature.NumIn()-1 {
@@ -235,6 +238,11 @@ func mayModifyArguments(funcs map[string]any) bool {
 		}
 	}
 	return false
+}
+
+// isPlain reports whether a value of type t has none of the application's methods or functions.
+func isPlain(t reflect.Type) bool {
+	return isScalar(t) && (t.PkgPath() == "time" || reflect.PointerTo(t).NumMethod() == 0)
 }
 
 func isScalar(t reflect.Type) bool {

@@ -45,6 +45,14 @@ func share(t *testing.T, set *Set) {
 	require.NotNil(t, m.shared)
 }
 
+// signer is a namespace of functions.
+type signer string
+
+func (signer) Sign(m map[string]any, name string) string {
+	m["text"] = fmt.Sprint(m["text"], name)
+	return ""
+}
+
 func TestSharingChangesNoUsersMail(t *testing.T) {
 	t.Parallel()
 	for page, funcs := range map[string]map[string]any{
@@ -61,10 +69,8 @@ func TestSharingChangesNoUsersMail(t *testing.T) {
 		`{{range .Data.list}}<a href="{{.url}}">a warning</a>{{end}}`:                                                nil,
 		`<table><tr><td>{{.User.Name}}<td><s>Old</s> {{.User.Name}}</table><title>{{.User.Name}}</title>`:            nil,
 		`{{upper .User.Name}}{{range .Data.list}}{{upper .text}}{{end}}`:                                             {"upper": strings.ToUpper},
-		`{{sign (index .Data.list 0) .User.Name}}{{range .Data.list}}{{.text}}{{end}}`: {"sign": func(m map[string]any, name string) string {
-			m["text"] = fmt.Sprint(m["text"], name)
-			return ""
-		}},
+		`{{sign (index .Data.list 0) .User.Name}}{{range .Data.list}}{{.text}}{{end}}`:                               {"sign": signer("").Sign},
+		`{{signer.Sign (index .Data.list 0) .User.Name}}{{(index .Data.list 0).text}}`:                               {"signer": func() signer { return "" }},
 	} {
 		set := newsletterSet(t, page, funcs)
 		share(t, set)
@@ -106,7 +112,7 @@ func TestTheTextOfTheSamePageIsDerivedOnce(t *testing.T) {
 
 func TestOnlyFunctionsThatCanModifyVariablesGetCopies(t *testing.T) {
 	t.Parallel()
-	require.False(t, mayModifyArguments(map[string]any{"a": strings.Repeat, "b": path.Join, "c": time.Time.IsZero}))
+	require.False(t, mayModifyArguments(map[string]any{"a": strings.Repeat, "b": path.Join, "c": time.Time.IsZero, "d": time.Unix}))
 	for _, function := range []any{fmt.Sprint, strings.Join, func(map[string]any) bool { return true }, reflect.Value.IsValid} {
 		require.True(t, mayModifyArguments(map[string]any{"a": strings.ToUpper, "b": function}), "%T", function)
 	}
