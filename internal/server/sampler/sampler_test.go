@@ -49,7 +49,8 @@ func TestWithoutScrapesThereAreTwoSamplesAMinute(t *testing.T) {
 	for _, took := range []time.Duration{time.Millisecond, distant} {
 		synctest.Test(t, func(t *testing.T) {
 			src := &slow{took: took}
-			started(t, src)
+			s := started(t, src)
+			go s.Run(t.Context()) // an application may run its collector twice
 			time.Sleep(10*time.Minute - 10*time.Second)
 			synctest.Wait()
 			require.Equal(t, 20, src.samples, took)
