@@ -72,8 +72,8 @@ type ClientConfig struct {
 	// The client logs a warning if it has none. An entry may be nil.
 	Recipients map[Channel]func(recipient string) (string, error)
 	// ValidateRecipient, if set, checks who gets a notification. It runs after Recipients, and sees every field except Payload.
-	// Errors are handled as for Payloads, but name the Recipient field, so a notice skips only that contact. It can be
-	// ses.CheckRecipient, resend.CheckRecipient or postmark.CheckRecipient.
+	// Errors are handled as for Payloads, but their default field is Recipient, for which a notice skips only that contact.
+	// It can be ses.CheckRecipient, resend.CheckRecipient or postmark.CheckRecipient.
 	ValidateRecipient func(n Notification) error
 	// Validate, if set, checks rules that involve the payload and other fields, such as message.Senders.Check and
 	// webpush.CheckEndpoint. It runs after Payloads, with defaults applied. Errors are handled as for Payloads. A notice is

@@ -183,7 +183,7 @@ func (j *job) executeOnce(out *output, part executor, v *view) (string, error) {
 		return last.text, nil
 	}
 	printed, err := out.execute(part, v)
-	if err == nil && out.part == "html" {
+	if err == nil && out.part == "html" && !j.modifiesData {
 		j.lastHTML = printedHTML{part, v, printed}
 	}
 	return printed, err
