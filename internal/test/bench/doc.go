@@ -19,7 +19,9 @@
 // # Workloads
 //
 //   - A mail has a 5 KB template with the user's name and an unsubscribe link, and goes over 20 connections. The newsletter adds
-//     40 articles of 1 KB.
+//     40 articles of 1 KB. Where notifyq derives a text part from the HTML, River's worker has a second template.
+//   - The measurements of features turn on one option or hook at a time, with limits that are never reached and hooks that do
+//     nothing. Each digest has one item, and each fallback is cancelled because its mail was sent.
 //   - River has 2,000 workers. For a mail, its worker reads the address and preference, signs a link, and uses html/template and
 //     go-mail. It checks nothing at scheduling, has no inbox, and keeps the newsletter in memory. Tuned River has a 2 ms fetch cooldown.
 //   - Realistic jobs belong to 100 tenants with rate, quota and backlog limits that are never reached. They also have a category with
@@ -31,10 +33,12 @@
 // # What limits the results
 //
 //   - For mail, the worker's time goes to rendering, the SMTP exchange, MIME encoding and garbage collection. A notice's jobs share
-//     some of that work, unless the application has its own validators or template functions. TextFromHTML and attachments are
-//     processed again for each mail.
+//     some of that work, unless a template function can receive or return an object or a list. An attachment is never encoded again, but
+//     each mail copies and validates it.
+//   - A validator that reads payloads makes Notify render each job twice, with and without a link. So does a sensitive notice.
+//   - Sensitive jobs and digest items each store their own variables, and a digest stores them again.
 //   - For one job in a transaction, PostgreSQL prepares every constraint and index predicate again for each statement, and the job
-//     writes two tables. Notify adds a read and a third table. One call for many users shares these costs.
+//     writes two tables. Notify adds a lock, a read and a third table. One call for many users shares these costs.
 //   - A realistic job enters four more indexes, and its backlog is counted. Exact limits need two more rows for each job.
 //   - In ScheduleMany, a job has two rows and an idempotency key to check, whereas River's COPY writes one row.
 //   - Replace reads two rows for each finished job that its group retains. Behind a category limit, every opening checks all

@@ -76,6 +76,7 @@ func clientFeatures() []feature {
 		{name: "TraceContext", client: func(cfg *notifyq.ClientConfig) {
 			cfg.TraceContext = func(context.Context) string { return "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" }
 		}},
+		{name: "cache_describe", pool: func(cfg *pgxpool.Config) { cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe }},
 		{name: "pool hook", pool: func(cfg *pgxpool.Config) {
 			cfg.PrepareConn = func(context.Context, *pgx.Conn) (bool, error) { return true, nil }
 		}},
