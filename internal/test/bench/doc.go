@@ -34,7 +34,7 @@
 //
 //   - For mail, the worker's time goes to rendering, the SMTP exchange, MIME encoding and garbage collection. A notice's jobs share
 //     some of that work, unless a template function can receive or return an object or a list. An attachment is never encoded again, but
-//     each mail copies and validates it.
+//     each mail copies and validates it. A text part is derived again for a personalized page, from the shared tokens of its HTML.
 //   - A validator that reads payloads makes Notify render each job twice, with and without a link. So does a sensitive notice.
 //   - Sensitive jobs and digest items each store their own variables, and a digest stores them again.
 //   - For one job in a transaction, PostgreSQL prepares every constraint and index predicate again for each statement, and the job
