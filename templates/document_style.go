@@ -178,7 +178,8 @@ func parseOnce[T any](css string, parse func(string) T, known map[string]T, reco
 	if ok {
 		return result
 	}
-	if result = parse(css); recording {
+	result = parse(css)
+	if recording {
 		known[css] = result
 	}
 	return result

@@ -72,7 +72,8 @@ func (p *tokenizedPage) tokensOf(page string) iter.Seq[token] {
 					next = i
 				}
 			}
-			if at += len(t.raw); !yield(t) {
+			at += len(t.raw)
+			if !yield(t) {
 				return
 			}
 		}

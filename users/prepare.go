@@ -198,7 +198,8 @@ func (c *Client) storedUnread(ctx context.Context, calls []*unreadCall) (refs ma
 	var ref pgtype.UUID
 	refs = map[*unreadCall]uuid.UUID{}
 	return refs, c.query(ctx, c.pool, unreadItemsSQL, jobs.args(), []any{&n, &unread, &ref}, func() error {
-		if calls[n-1].Result = int(unread.Int16); !unread.Valid {
+		calls[n-1].Result = int(unread.Int16)
+		if !unread.Valid {
 			refs[calls[n-1]] = ref.Bytes
 		}
 		return nil

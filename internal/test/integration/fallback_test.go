@@ -358,7 +358,8 @@ select jsonb_agg((to_jsonb(n) - '{id,idempotency_key,request_fingerprint,created
 	stored, err := b.client.ScheduleMany(t.Context(), slices.Concat(requests, primaries))
 	require.NoError(t, err)
 	for i, n := range requests {
-		inGo, primary, f := stored[i], stored[len(requests)+i], n.Fallback
+		inGo, primary := stored[i], stored[len(requests)+i]
+		f := n.Fallback
 		require.NoError(t, cmp.Or(inGo.Err, primary.Err))
 		manifest := one[*string](b, `select case when $2 then payload::text end from @notifications where id = $1`,
 			inGo.Job.FallbackID, len(f.Payload) > notifyq.MaxPayloadBytes)
