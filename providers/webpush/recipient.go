@@ -1,6 +1,9 @@
 package webpush
 
-import "github.com/notifyq/notifyq"
+import (
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
+)
 
 // CheckEndpoint checks that a notification has an endpoint, either in its subscription or as its recipient. Call it from
 // notifyq.ClientConfig.Validate for the Web Push channel.
@@ -9,7 +12,7 @@ func CheckEndpoint(n notifyq.Notification) error {
 	if err != nil || m.endpoint != "" {
 		return err
 	}
-	if _, rule := target(anywhere, n.Recipient); rule != "" {
+	if _, rule := httpclient.Anywhere.SecureTarget(n.Recipient); rule != "" {
 		return &notifyq.InvalidError{Field: "Recipient", Rule: rule + ", because the subscription has no endpoint"}
 	}
 	return nil

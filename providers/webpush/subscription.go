@@ -4,13 +4,10 @@ import (
 	"crypto/ecdh"
 	"encoding/base64"
 	"encoding/json"
-	"net/netip"
-	"net/url"
 	"strings"
 
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/providers/internal/payload"
-	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // subscription is a browser's PushSubscription in JSON.
@@ -33,7 +30,7 @@ func parseSubscription(raw json.RawMessage) (subscription, error) {
 	}
 	s := subscription{endpoint: found.Endpoint}
 	if s.endpoint != "" {
-		if _, rule := target(anywhere, s.endpoint); rule != "" {
+		if _, rule := httpclient.Anywhere.SecureTarget(s.endpoint); rule != "" {
 			return subscription{}, payload.Invalid("subscription.endpoint", rule)
 		}
 	}
@@ -48,18 +45,6 @@ func parseSubscription(raw json.RawMessage) (subscription, error) {
 		return subscription{}, payload.Invalid("subscription", "must have a 16-byte secret as keys.auth")
 	}
 	return s, nil
-}
-
-// anywhere allows every address, because Check does not know the operator's AllowCIDRs.
-var anywhere = httpclient.Guard{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}
-
-// target parses an endpoint, or returns the rule that it breaks.
-func target(guard httpclient.Guard, endpoint string) (*url.URL, string) {
-	u, rule := guard.Target(endpoint)
-	if rule == "" && u.Scheme != "https" && !vendorapi.IsLoopback(u.Hostname()) {
-		rule = "must begin with https://"
-	}
-	return u, rule
 }
 
 // decode accepts both base64 alphabets, because libraries use either for these keys.

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi/vendortest"
 )
 
@@ -23,7 +24,7 @@ func withTransport(t *testing.T, cfg Config, transport http.RoundTripper) *Provi
 	cfg.Transport = transport
 	p, err := New(cfg)
 	require.NoError(t, err)
-	p.api.RoundTripper().(*guardedTransport).lookup = func(context.Context, string, string) ([]netip.Addr, error) {
+	p.api.RoundTripper().(*vendorapi.GuardedTransport).Lookup = func(context.Context, string, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
 	}
 	return p

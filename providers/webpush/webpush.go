@@ -53,7 +53,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -123,20 +122,15 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil || strings.ContainsAny(cfg.Subject, " <>") || (subject.Scheme != "mailto" || !strings.Contains(subject.Opaque, "@")) && (subject.Scheme != "https" || subject.Host == "") {
 		return nil, api.Invalid("Subject", "must be a mailto: address or an https:// URL")
 	}
-	for _, prefix := range cfg.AllowCIDRs {
-		if !prefix.IsValid() || prefix.Addr().Is4In6() {
-			return nil, api.Invalid("AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
-		}
+	guard, err := api.Guard(cfg.AllowCIDRs, cfg.Transport, func(host string) bool { return inDomains(host, browserDomains) })
+	if err != nil {
+		return nil, err
 	}
 	public, err := key.PublicKey.Bytes()
 	if err != nil {
 		return nil, api.Invalid("Key", "must be a private VAPID key, 32 bytes in base64url")
 	}
-	s := sender{key: key, public: base64.RawURLEncoding.EncodeToString(public), subject: cfg.Subject, guard: httpclient.Guard{Allow: cfg.AllowCIDRs}}
-	api.Transport.DialContext = (&net.Dialer{Timeout: httpclient.ConnectTimeout, ControlContext: s.guard.Control}).DialContext
-	if cfg.Transport != nil {
-		api.UseTransport(&guardedTransport{next: cfg.Transport, guard: s.guard, lookup: net.DefaultResolver.LookupNetIP})
-	}
+	s := sender{key: key, public: base64.RawURLEncoding.EncodeToString(public), subject: cfg.Subject, guard: guard}
 	api.Build = s.request
 	api.HostScope = notifyq.ScopeDestination
 	api.AcceptsPages = true
@@ -226,7 +220,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if endpoint == "" {
 		endpoint = d.Recipient
 	}
-	target, rule := target(s.guard, endpoint)
+	target, rule := s.guard.SecureTarget(endpoint)
 	if rule != "" {
 		return nil, errors.New("the subscription's endpoint " + rule)
 	}

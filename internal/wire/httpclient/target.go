@@ -1,6 +1,7 @@
 package httpclient
 
 import (
+	"net"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -56,6 +57,18 @@ func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
 	return u, ""
 }
 
+// Anywhere allows every address, for checks that do not know the operator's ranges.
+var Anywhere = Guard{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}
+
+// SecureTarget is like Target, but requires TLS except on loopback.
+func (g Guard) SecureTarget(rawURL string) (target *url.URL, rule string) {
+	u, rule := g.Target(rawURL)
+	if rule == "" && u.Scheme != "https" && !IsLoopback(u.Hostname()) {
+		return nil, "must begin with https://"
+	}
+	return u, rule
+}
+
 func validPort(u *url.URL) bool {
 	if u.Port() == "" {
 		return !strings.HasSuffix(u.Host, ":")
@@ -109,4 +122,9 @@ func isNumber(label string) bool {
 		_, err := strconv.ParseUint(string(r), base, 8)
 		return err != nil
 	}) < 0
+}
+
+// IsLoopback reports whether host is localhost or a loopback address.
+func IsLoopback(host string) bool {
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }

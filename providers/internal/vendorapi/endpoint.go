@@ -3,7 +3,6 @@ package vendorapi
 import (
 	"bytes"
 	"cmp"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -33,7 +32,7 @@ func (a *API) Endpoint(given, fallback string) (string, error) {
 	switch {
 	case err != nil, u.Opaque != "", u.Hostname() == "", u.User != nil, strings.ContainsAny(given, "?#"):
 		return "", a.Invalid("URL", "must be an https:// URL with only a host and an optional path")
-	case u.Scheme != "https" && (u.Scheme != "http" || !IsLoopback(u.Hostname())):
+	case u.Scheme != "https" && (u.Scheme != "http" || !httpclient.IsLoopback(u.Hostname())):
 		return "", a.Invalid("URL", "must begin with https:// so that credentials are not sent in cleartext")
 	}
 	if own, err := url.Parse(fallback); err == nil && isSameAPI(strings.ToLower(u.Hostname()), own.Hostname()) {
@@ -102,9 +101,4 @@ func (a *API) Secret(field string, value *string) error {
 		return a.Invalid(field, "must be printable ASCII without spaces")
 	}
 	return nil
-}
-
-// IsLoopback reports whether host is localhost or a loopback address.
-func IsLoopback(host string) bool {
-	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }

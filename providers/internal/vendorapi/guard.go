@@ -1,4 +1,4 @@
-package webpush
+package vendorapi
 
 import (
 	"cmp"
@@ -13,33 +13,41 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// browserDomains belong to the browser vendors, so a subscriber cannot point them at a private address. They are
-// requested by name, which works with a proxy's allow-list and on networks without external DNS.
-var browserDomains = append([]string{".push.services.mozilla.com", ".push.apple.com", ".notify.windows.com"}, googleDomains...)
-
-// googleDomains are those of Chrome's stable channel, and of its other channels and Chromium.
-var googleDomains = []string{".fcm.googleapis.com", ".jmt17.google.com"}
-
-func inDomains(host string, domains []string) bool {
-	host = "." + strings.ToLower(host)
-	return slices.ContainsFunc(domains, func(domain string) bool { return strings.HasSuffix(host, domain) })
+// Guard restricts a to public addresses and those in allow, for an API whose URLs are untrusted input. custom may be nil. With it,
+// the hosts that byName selects are requested by name, which works with a proxy's allow-list and without external DNS. Select only
+// hosts that a recipient cannot point at a private address.
+func (a *API) Guard(allow []netip.Prefix, custom http.RoundTripper, byName func(host string) bool) (httpclient.Guard, error) {
+	guard := httpclient.Guard{Allow: allow}
+	for _, prefix := range allow {
+		if !prefix.IsValid() || prefix.Addr().Is4In6() {
+			return guard, a.Invalid("AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
+		}
+	}
+	a.Transport.DialContext = (&net.Dialer{Timeout: httpclient.ConnectTimeout, ControlContext: guard.Control}).DialContext
+	if custom != nil {
+		a.UseTransport(&GuardedTransport{next: custom, guard: guard, byName: byName, Lookup: net.DefaultResolver.LookupNetIP})
+	}
+	return guard, nil
 }
 
-// guardedTransport applies SSRF protection to a caller's transport, whose dialer may only see the address of a proxy.
-type guardedTransport struct {
+// GuardedTransport applies SSRF protection to a caller's transport, whose dialer may only see the address of a proxy.
+type GuardedTransport struct {
+	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
+
 	next   http.RoundTripper
 	guard  httpclient.Guard
-	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
+	byName func(host string) bool
 }
 
-func (g *guardedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+// RoundTrip implements http.RoundTripper.
+func (g *GuardedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	host := strings.ToLower(req.URL.Hostname())
-	if inDomains(host, browserDomains) {
+	if g.byName(host) {
 		return g.next.RoundTrip(req)
 	}
 	ctx, cancel := context.WithTimeout(req.Context(), httpclient.ConnectTimeout)
 	defer cancel()
-	addresses, err := g.lookup(ctx, "ip", host)
+	addresses, err := g.Lookup(ctx, "ip", host)
 	if err != nil {
 		return nil, err
 	}
