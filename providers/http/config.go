@@ -18,7 +18,6 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/signature"
 	"github.com/notifyq/notifyq/message"
-	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
 // Default values of Config fields.
@@ -45,6 +44,8 @@ type Config struct {
 	// newest first. Each is 24 to 64 random bytes in standard base64, with an optional "whsec_" prefix. By default
 	// requests are unsigned.
 	Secrets []string `json:"-"`
+	// RawBody sends the payload alone as the request's body, without the recipient and the other members of the envelope.
+	RawBody bool
 	// UserAgent is the User-Agent header. The default is "notifyq".
 	UserAgent string
 	// ConnectTimeout limits DNS lookup plus connecting and, separately, the TLS handshake. The default is 5 s.
@@ -106,7 +107,7 @@ func (c Config) target() (*url.URL, error) {
 		return nil, invalid("URL", "must not have a fragment; percent-encode # in a password")
 	case !validPort(u):
 		return nil, invalid("URL", "must have a port from 1 to 65535, or none")
-	case u.User != nil && u.Scheme == "http" && !vendorapi.IsLoopback(u.Hostname()):
+	case u.User != nil && u.Scheme == "http" && !httpclient.IsLoopback(u.Hostname()):
 		return nil, invalid("URL", "must begin with https:// if it contains credentials, so that they are not sent in cleartext")
 	}
 	return u, nil

@@ -357,7 +357,7 @@ func TestPayloadThatIsNotJSONIsPermanent(t *testing.T) {
 	require.Equal(t, "permanent", class(err))
 	requireNothingPersonal(t, err)
 	d.Payload = nil
-	text, err := body(d)
+	text, err := p.body(d)
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"payload":null}`)
 }

@@ -9,6 +9,8 @@
 //
 //	{"deliveryKey":"0199…","attempt":1,"recipient":"…","channel":"EMAIL","payload":{…}}
 //
+// With Config.RawBody, the body is only the payload.
+//
 // If the job's trace context is a W3C traceparent, it is sent in the Traceparent header. The job's priority and expiry
 // are sent in Notifyq-Priority and Notifyq-Expires-At.
 //

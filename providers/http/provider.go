@@ -34,6 +34,7 @@ type Provider struct {
 	api    *vendorapi.API
 
 	senders *message.Senders
+	rawBody bool
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
@@ -55,7 +56,7 @@ func New(cfg Config) (*Provider, error) {
 		}
 	}
 	cfg = cfg.withDefaults()
-	p := &Provider{keys: keys, name: cfg.String(), url: target, header: http.Header{}, senders: cfg.Senders, api: &vendorapi.API{
+	p := &Provider{keys: keys, name: cfg.String(), url: target, header: http.Header{}, senders: cfg.Senders, rawBody: cfg.RawBody, api: &vendorapi.API{
 		Name: name, Responses: responses, Read: read, Message: vendorapi.ErrorMessage, Refused: statusError, AcceptsPages: true,
 		Transport: httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
 	}}
@@ -119,7 +120,7 @@ func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Reque
 			return nil, payload.Wrap(err)
 		}
 	}
-	text, err := body(d)
+	text, err := p.body(d)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +155,7 @@ func (p *Provider) sign(header http.Header, id string, body []byte) {
 }
 
 // body returns an attempt's JSON. The payload is inserted verbatim: an encoder would rewrite it.
-func body(d notifyq.Delivery) ([]byte, error) {
+func (p *Provider) body(d notifyq.Delivery) ([]byte, error) {
 	payload := d.Payload
 	if len(payload) == 0 {
 		payload = json.RawMessage("null")
@@ -171,6 +172,9 @@ func body(d notifyq.Delivery) ([]byte, error) {
 	}{d.Key.String(), d.Attempt, d.Recipient, d.Channel, d.UnsubscribeURL})
 	if err != nil || Check(payload) != nil {
 		return nil, errors.New("the payload is not JSON") // the encoder's error would quote it
+	}
+	if p.rawBody {
+		return payload, nil
 	}
 	head := bytes.TrimSuffix(b.Bytes(), []byte("}\n"))
 	return append(append(append(head, `,"payload":`...), payload...), '}'), nil

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -43,6 +44,25 @@ func TestRequestsAreSigned(t *testing.T) {
 	}
 	_, err = notifyq.VerifyWebhook(got.header, append(got.body, ' '), []string{secret("new")}, 0)
 	require.ErrorIs(t, err, notifyq.ErrWebhookSignature)
+}
+
+func TestARawBodyIsThePayloadWithItsSignatureAndHeaders(t *testing.T) {
+	t.Parallel()
+	d := delivery()
+	d.Payload = []byte(`{ "msg_id": 1.10, "text": "<b>" }`)
+	p, _ := endpoint(t, func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		assert.Equal(t, string(d.Payload), string(body))
+		assert.Equal(t, "key", r.Header.Get("X-Key"))
+		assert.Equal(t, d.Key.String(), r.Header.Get("Idempotency-Key"))
+		_, err := notifyq.VerifyWebhook(r.Header, body, []string{secret("new")}, 0)
+		assert.NoError(t, err)
+	}, func(cfg *Config) {
+		cfg.RawBody = true
+		cfg.Secrets, cfg.Header = []string{secret("new")}, http.Header{"X-Key": {"key"}}
+	})
+	_, err := p.Deliver(t.Context(), d)
+	require.NoError(t, err)
 }
 
 func TestInvalidSigningSecretsAreRejected(t *testing.T) {

@@ -157,15 +157,15 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 }
 
 // read parses the API's JSON or a webhook's one-word response. The API echoes the message last, so a long response
-// may be truncated; the fields before that point are still used.
+// may be truncated; the fields before that point are still used. Rocket.Chat's webhooks have "success" in place of "ok".
 func read(_ http.Header, body []byte) (id, code string) {
 	var ok, refused bool
-	members := map[string]any{"ok": &ok, "error": &code, "ts": &id}
+	members := map[string]any{"ok": &ok, "success": &ok, "error": &code, "ts": &id}
 	err := payload.EachMember(body, func(name string, value json.RawMessage) error {
 		if into := members[name]; into != nil {
 			_ = json.Unmarshal(value, into)
 		}
-		refused = refused || name == "ok" && !ok
+		refused = refused || (name == "ok" || name == "success") && !ok
 		return nil
 	})
 	switch {

@@ -99,6 +99,8 @@ func TestResponses(t *testing.T) {
 		{Status: 200, Body: `{"ok":false,"error":"missing_scope","needed":"chat:write"}`, Outcome: vendorapi.Misconfigured, Want: "200 OK: missing_scope: needs chat:write"},
 		{Status: 200, Body: failed("messages_tab_disabled"), Outcome: vendorapi.Misconfigured, Want: "200 OK: messages_tab_disabled"},
 		{Status: 200, Body: failed("metadata_must_be_sent_from_app"), Outcome: vendorapi.Misconfigured, Want: "200 OK: metadata_must_be_sent_from_app"},
+		{Status: 200, Body: `{"success":true}`, Outcome: vendorapi.Accepted},
+		{Status: 200, Body: `{"success":false,"error":"invalid_channel"}`, Outcome: vendorapi.Permanent, Want: "200 OK: invalid_channel"},
 		{Status: 400, Body: "no_active_hooks", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: no_active_hooks"},
 		{Status: 403, Body: "invalid_token", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "403 Forbidden: invalid_token"},
 		{Status: 404, Body: "channel_not_found", Outcome: vendorapi.Misconfigured, Want: "404 Not Found: channel_not_found"},
