@@ -105,6 +105,30 @@ func TestInvalidEmailNamesTheField(t *testing.T) {
 	requireField(t, "html", err)
 }
 
+func TestAnyNameAppliesOnlyToTheConfiguredAddress(t *testing.T) {
+	t.Parallel()
+	configured := Address{Name: "Shop", Email: "noreply@shop.example"}
+	lists, err := NewSenders(map[string][]string{"listed": {"listed.example"}})
+	require.NoError(t, err)
+	for _, without := range []*Senders{nil, lists} {
+		with := without.WithAnyName().With("acme", nil)
+		from, warning, err := with.Choose("acme", Address{Name: "Jon", Email: "NoReply@shop.example"}, configured)
+		require.NoError(t, err)
+		require.Empty(t, warning)
+		require.Equal(t, Address{Name: "Jon", Email: configured.Email}, from)
+
+		from, warning, _ = with.Choose("acme", Address{Name: "Jon", Email: "jon@shop.example"}, configured)
+		require.Equal(t, configured, from)
+		require.NotEmpty(t, warning)
+
+		from, warning, _ = without.Choose("acme", Address{Name: "Jon", Email: configured.Email}, configured)
+		require.Equal(t, configured, from)
+		require.Contains(t, warning, "WithAnyName")
+	}
+	_, _, err = lists.WithAnyName().Choose("listed", Address{Name: "Jon", Email: configured.Email}, configured)
+	require.Error(t, err, "it is not a sender list")
+}
+
 func TestSenders(t *testing.T) {
 	t.Parallel()
 	configured := Address{"Shop", "no-reply@shop.test"}

@@ -16,9 +16,20 @@ import (
 //
 // If the job's tenant has a list, a listed sender is used and any other is refused. Without a list, the sender is used
 // only if the job has no tenant and the address is in the configured sender's domain. Otherwise the email is sent from
-// the configured sender, and the job gets a warning.
+// the configured sender, and the job gets a warning. [Senders.WithAnyName] keeps the name of the configured address.
 type Senders struct {
-	lists map[string]map[string]bool // tenant → lower-case address or domain
+	lists   map[string]map[string]bool // tenant → lower-case address or domain
+	anyName bool
+}
+
+// WithAnyName returns lists with which a tenant's email can give the configured address any name, as in
+// "Jon <noreply@shop.example>". A tenant that has a list still needs an entry for that address. s may be nil.
+func (s *Senders) WithAnyName() *Senders {
+	with := &Senders{anyName: true}
+	if s != nil {
+		with.lists = s.lists
+	}
+	return with
 }
 
 // NewSenders returns the given allow-lists. The key is the tenant, or "" for jobs without one. An entry is an address,
@@ -77,10 +88,15 @@ func (s *Senders) Choose(tenant string, from, configured Address) (sender Addres
 		return from, "", nil
 	case tenant == "":
 		return configured, "from was replaced by the configured sender: an address in another domain must be on an allow-list", nil
-	case strings.EqualFold(from.Email, configured.Email) && (from.Name == "" || from.Name == configured.Name):
-		return configured, "", nil
-	default:
+	case !strings.EqualFold(from.Email, configured.Email):
 		return configured, "from was replaced by the configured sender: the tenant has no allow-list of senders", nil
+	case from.Name == "" || from.Name == configured.Name:
+		return configured, "", nil
+	case s != nil && s.anyName:
+		return Address{Name: from.Name, Email: configured.Email}, "", nil
+	default:
+		return configured, "from was replaced by the configured sender: the tenant has no allow-list of senders; " +
+			"to keep the name, set EMAIL_ANY_SENDER_NAME or Senders.WithAnyName", nil
 	}
 }
 
