@@ -15,6 +15,7 @@ import (
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 	payloads "github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -334,7 +335,7 @@ func (it item) convert(to dialect) {
 // who must not see the other items.
 func envelope(items []item, of func(item) members) members {
 	kept := members{}.with(of(items[len(items)-1]))
-	for _, name := range append([]string{"cc", "bcc", "template", "slack", "telegram", "attachments"}, partNames...) {
+	for _, name := range append([]string{"cc", "bcc", "template", "slack", "telegram", chathook.Member, "attachments"}, partNames...) {
 		delete(kept, name)
 	}
 	if files, _ := attachments(items, of); files != nil {

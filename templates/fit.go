@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -19,6 +20,8 @@ const unlimited = size.Unlimited
 func (j *job) limitsOf(f *file, m members) size.Format {
 	base := baseOf(string(j.channel))
 	switch {
+	case (f == nil || f.limits != unlimited) && chathook.URL(m["subscription"]) != "": // one file may serve several chats
+		return size.OfSubscription(m["subscription"])
 	case f != nil && f.limits != "":
 		return f.limits
 	case size.ByName[base] != "":

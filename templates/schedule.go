@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -37,9 +36,9 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 	if !n.Sensitive { // it is never cached
 		key.data = m.dataHash()
 	}
-	// Kept members count towards the limits, and reveal Telegram's Markdown. Each browser has its own subscription.
+	// Kept members count towards the limits, and reveal Telegram's Markdown. Each device has its own subscription.
 	if f.limits != unlimited || f.markup == markdown {
-		key.kept = string(m.kept.with(members{"subscription": strconv.AppendBool(nil, m.kept["subscription"] != nil)}).encode())
+		key.kept = string(m.kept.with(members{"subscription": quote(string(size.OfSubscription(m.kept["subscription"])))}).encode())
 	}
 	result, ok := l.cache.get(key, m.user, n.TimeZone)
 	if ok {

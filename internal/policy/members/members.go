@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/suggest"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
@@ -22,8 +23,10 @@ var (
 	Push  = Format{"title", "body", "text", "data", "collapseId", "ttl", "subscription", "fcm", "apns", "webpush"}
 	Text  = Format{"text", "body", "slack", "telegram"}
 
+	ChatWebhook = Format{"text", "body", "slack", "subscription", chathook.Member}
+
 	// notifyq itself adds "digest" to a digest's summary.
-	anyFormat = slices.Concat(Email, Push, Text, Format{"digest"})
+	anyFormat = slices.Concat(Email, Push, Text, ChatWebhook, Format{"digest"})
 )
 
 // maxNamed is how many ignored members a warning names.
@@ -41,6 +44,8 @@ func (f Format) Ignored(payload []byte) string {
 		case !slices.Contains(anyFormat, name):
 			found.add("", name, value, f.misspelled(name, payload))
 		case !slices.Contains(f, name):
+		case name == "subscription" && chathook.URL(value) != "":
+			found.addNested("subscription.", value, "url")
 		case name == "subscription":
 			found.addNested("subscription.", value, "endpoint", "expirationTime", "keys")
 		case name == "attachments" && value[0] == '[':
@@ -147,7 +152,7 @@ func (found *ignored) add(path, name string, value []byte, meant string) {
 	}
 }
 
-// addNested checks a Web Push subscription, which is parsed regardless of case. Other objects refuse unknown members, or pass
+// addNested checks a subscription, whose keys are parsed regardless of case. Other objects refuse unknown members, or pass
 // them to the vendor.
 func (found *ignored) addNested(path string, object []byte, known ...string) {
 	if object[0] != '{' {

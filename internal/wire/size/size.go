@@ -13,6 +13,8 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/notifyq/notifyq/internal/wire/chathook"
 )
 
 // Format is a kind of payload.
@@ -25,7 +27,22 @@ const (
 	Inbox    Format = "inbox"
 	Slack    Format = "slack"
 	Telegram Format = "telegram"
+	// Only a subscription implies these.
+	Discord Format = "discord"
+	Teams   Format = "teams"
 )
+
+// OfSubscription returns the limits that a payload's member "subscription" implies, or "" if it is nil.
+func OfSubscription(subscription []byte) Format {
+	hook := chathook.URL(subscription)
+	switch {
+	case len(subscription) == 0:
+		return ""
+	case hook == "":
+		return Push
+	}
+	return [...]Format{chathook.Discord: Discord, chathook.Slack: Slack, chathook.Teams: Teams, chathook.Other: Telegram}[chathook.Of(hook)]
+}
 
 // Unlimited is the format of a message that is never shortened.
 const Unlimited Format = "none"
@@ -51,6 +68,9 @@ const (
 	slackMarkdown      = 12_000   // in all markdown blocks together
 	TelegramCharacters = 4096     // code points, without markup
 	telegramBytes      = 32 << 10 // with markup
+	discordCharacters  = 2000
+	discordEmbeds      = 6000   // characters in all embeds together
+	teamsBytes         = 13_000 // Teams allows 28 KB, but is reported to count two bytes for each
 	InboxBytes         = 16 << 10
 	GmailClipBytes     = 102_000 // Gmail hides the rest of an HTML body behind a link
 )
@@ -87,7 +107,7 @@ func Check(f Format, payload []byte) []Excess {
 	switch f {
 	case Unlimited:
 	case SMS: // Twilio counts an emoji as two characters
-		e.text(field, text, len(utf16.Encode([]rune(text))), min(TwilioCharacters, SNSCharacters, VonageCharacters))
+		e.text(field, text, utf16Length(text), min(TwilioCharacters, SNSCharacters, VonageCharacters))
 	case Push:
 		e.push(pick(p, "title", field, "data"), p)
 	case Inbox:
@@ -97,6 +117,14 @@ func Check(f Format, payload []byte) []Excess {
 	case Slack:
 		e.slack(field, "slack.text", text)
 		e.slack("slack", "slack", p["slack"])
+		e.slack(chathook.Member, "slack", p[chathook.Member])
+	case Discord:
+		e.text(field, text, utf16Length(text), discordCharacters)
+		e.discord(chathook.Member, chathook.Member, p[chathook.Member])
+	case Teams:
+		if message := pick(p, field, chathook.Member); encodedBytes(message) > teamsBytes {
+			e.add(field, "must keep the message within %d bytes", teamsBytes, texts(message)...)
+		}
 	case Telegram:
 		own, _ := p["telegram"].(object)
 		mode, _ := own["parse_mode"].(string)
@@ -232,12 +260,44 @@ func (e *excesses) slack(path, key string, value any) {
 	}
 }
 
+func utf16Length(s string) int { return len(utf16.Encode([]rune(s))) }
+
+// discordLimits has the characters of a message's texts. A key is an object's name, followed by a member.
+var discordLimits = map[string]int{
+	chathook.Member + ".content": discordCharacters,
+	"embeds.title":               256, "embeds.description": 4096, "fields.name": 256, "fields.value": 1024, "footer.text": 2048, "author.name": 256,
+}
+
+// discord checks the value at a path, and returns its texts that have limits. key is its key in discordLimits.
+func (e *excesses) discord(path, key string, value any) (limited []string) {
+	switch value := value.(type) {
+	case string:
+		if limit := discordLimits[key]; limit > 0 {
+			e.text(path, value, utf16Length(value), limit)
+			return []string{value}
+		}
+	case []any:
+		for i, element := range value {
+			limited = append(limited, e.discord(fmt.Sprintf("%s[%d]", path, i), key, element)...)
+		}
+		if key == chathook.Member+".embeds" && utf16Length(strings.Join(limited, "")) > discordEmbeds {
+			e.add(path, "must have at most %d characters", discordEmbeds, limited...)
+		}
+	case object:
+		kind := key[strings.LastIndexByte(key, '.')+1:]
+		for _, name := range slices.Sorted(maps.Keys(value)) {
+			limited = append(limited, e.discord(path+"."+name, kind+"."+name, value[name])...)
+		}
+	}
+	return limited
+}
+
 func (e *excesses) telegram(field, text, mode string) {
 	if len(text) > telegramBytes {
 		e.add(field, "must be at most %d bytes with its markup", telegramBytes, text)
 	} else if len(text) > TelegramCharacters {
 		// Sources differ on whether an emoji counts as two characters, and a message that is too long fails for good.
-		e.text(field, text, len(utf16.Encode([]rune(TelegramText(text, mode, false)))), TelegramCharacters)
+		e.text(field, text, utf16Length(TelegramText(text, mode, false)), TelegramCharacters)
 	}
 }
 

@@ -1,0 +1,67 @@
+// Package chathook reads the incoming webhook of a chat from a payload's member "subscription", which is then {"url": …}.
+// A browser's subscription has no such member.
+package chathook
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// Member is the payload's object that is merged into the request.
+const Member = "chatwebhook"
+
+// Subscription returns the subscription for a webhook.
+func Subscription(hookURL string) []byte {
+	return slices.Concat([]byte(`{"url":`), strictjson.Quote(hookURL), []byte(`}`))
+}
+
+// URL returns the webhook of a subscription, or "" for any other input. The URL is a secret.
+func URL(subscription []byte) string {
+	if len(subscription) == 0 || !strictjson.Valid(subscription) {
+		return ""
+	}
+	value := strictjson.Member(subscription, "url")
+	if value == nil || value[0] != '"' || strictjson.Member(subscription, "keys") != nil {
+		return ""
+	}
+	return string(strictjson.Unquote(value))
+}
+
+// Service is a chat with its own format or limits.
+type Service int
+
+// The services. Any other gets Slack's format, which most chats accept.
+const (
+	Other Service = iota
+	Discord
+	Slack
+	Teams
+)
+
+var services = map[string]Service{
+	"discord.com": Discord, "discordapp.com": Discord,
+	"hooks.slack.com": Slack, "hooks.slack-gov.com": Slack,
+	"logic.azure.com": Teams, "api.powerplatform.com": Teams,
+}
+
+// OfHost returns the service that owns a host, so that nobody else can point it at a private address.
+func OfHost(host string) Service {
+	for host = strings.ToLower(host); host != ""; _, host, _ = strings.Cut(host, ".") {
+		if service := services[host]; service != Other {
+			return service
+		}
+	}
+	return Other
+}
+
+// Of returns the service whose format a webhook takes.
+func Of(hookURL string) Service {
+	u, err := url.Parse(hookURL)
+	if err != nil {
+		return Other
+	}
+	return OfHost(u.Hostname())
+}

@@ -1,0 +1,89 @@
+package chatwebhook
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+	"github.com/notifyq/notifyq/providers/internal/vendorapi"
+)
+
+const (
+	discord = "[Discord](https://discord.com/developers/docs/topics/opcodes-and-status-codes)"
+	slack   = "[Slack](https://docs.slack.dev/messaging/sending-messages-using-incoming-webhooks)"
+
+	// failed is the code of a 2xx whose body says that the request did not succeed.
+	failed = "failed"
+	// deleted has the codes of Discord, Slack and Teams for a webhook that no longer exists.
+	deleted  = "10015, no_service, WorkflowNotFound"
+	disabled = "no_active_hooks, WorkflowTriggerIsNotEnabled"
+)
+
+var dead = vendorapi.Suppress{vendorapi.AnyCode: notifyq.SuppressionInvalid}
+
+// responses is matched in order; the first matching row applies. docs/providers/chatwebhook.md shows the same table.
+var responses = forOneWebhook(vendorapi.Responses{
+	{Status: "2xx", Codes: failed, Outcome: vendorapi.Permanent, Why: "`success` or `ok` is false", Source: "Rocket.Chat"},
+	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "Teams runs its workflow only afterwards", Source: "RFC 9110, 15.3"},
+	{Status: "404", Codes: deleted, Outcome: vendorapi.Permanent, Suppress: dead, Why: "deleted; suppresses the webhook", Source: discord + "; " + slack},
+	{Status: "410", Outcome: vendorapi.Permanent, Suppress: dead, Why: "gone or archived; suppresses the webhook", Source: "RFC 9110, 15.5.11"},
+	{Status: "4xx", Codes: disabled, Outcome: vendorapi.Misconfigured, Why: "turned off", Source: slack},
+	{Status: "3xx, 401, 402, 403, 404, 405, 407", Outcome: vendorapi.Misconfigured, Why: "the URL is wrong or revoked", Source: "RFC 9110, 15.4, 15.5"},
+	vendorapi.NotProcessed,
+	{Status: "420, 429", Outcome: vendorapi.Throttled, Why: "too many messages", Source: "RFC 6585, 4"},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid message", Source: "RFC 9110, 15.5"},
+	{Status: "503", Outcome: vendorapi.ServerError, Why: "unavailable", Source: "RFC 9110, 15.6.4"},
+	{Status: vendorapi.Others, Outcome: vendorapi.Ambiguous, Why: "the message may have been posted", Source: "RFC 9110, 15.6"},
+})
+
+func forOneWebhook(table vendorapi.Responses) vendorapi.Responses {
+	for i := range table {
+		table[i].Scope = notifyq.ScopeRecipient
+	}
+	return table
+}
+
+var (
+	knownCodes = strings.Split(deleted+", "+disabled+", invalid_payload, invalid_blocks, invalid_token, no_text, action_prohibited, "+
+		"channel_is_archived, channel_not_found, team_disabled, no_team", ", ")
+	snowflake = lazyregexp.New(`^[0-9]{17,20}$`)
+)
+
+// read recognizes only known codes and numbers, so that a response cannot write text, such as its URL, into the job.
+func read(_ http.Header, body []byte) (id, code string) {
+	var found struct {
+		ID          string
+		Code        uint16                // Discord
+		Error       struct{ Code string } // Teams
+		OK, Success *bool
+	}
+	_ = json.Unmarshal(body, &found) // it skips the members of other types
+	switch word := string(bytes.TrimSpace(body[:min(len(body), 64)])); {
+	case slices.Contains(knownCodes, word): // Slack
+		return "", word
+	case slices.Contains(knownCodes, found.Error.Code):
+		return "", found.Error.Code
+	case found.OK != nil && !*found.OK, found.Success != nil && !*found.Success:
+		return "", failed
+	case found.Code != 0:
+		return "", strconv.Itoa(int(found.Code))
+	case snowflake.MatchString(found.ID):
+		return found.ID, ""
+	}
+	return "", ""
+}
+
+// retryAfter reads Discord's delay, which is more precise than its header.
+func retryAfter(body []byte) time.Duration {
+	var found struct {
+		Seconds float64 `json:"retry_after"`
+	}
+	_ = json.Unmarshal(body, &found)
+	return time.Duration(min(max(found.Seconds, 0), (24*time.Hour).Seconds()) * float64(time.Second))
+}
