@@ -20,6 +20,7 @@ import (
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/delivery"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/category"
@@ -498,6 +499,10 @@ func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reaso
 		e.Source = store.SourceNational
 	}
 	e.MayBeOptOut = e.Undeliverable() && r.OptOut != ""
+	isMailbox := reason == SuppressionBounce || store.Covers(string(ChannelEmail), j.Channel)
+	if core.Of(&w.cfg).KeepsRefusedMailboxes && isMailbox && e.Undeliverable() && !e.MayBeOptOut {
+		return
+	}
 	if reason == SuppressionUnsubscribe {
 		e.Category = j.Category
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/store"
@@ -126,6 +127,9 @@ func problemFor(err error) *problem {
 		return &problem{status: http.StatusConflict, code: codeTenantPurging, detail: "The tenant is being purged. Nothing was stored."}
 	case errors.As(err, &capped):
 		return capProblem(capped)
+	case errors.Is(err, core.ErrUnknownUser):
+		const detail = "This tenant has no such user. Store the user with PUT /users/{id} first."
+		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: detail}
 	case errors.Is(err, notifyq.ErrNotFound):
 		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: "The requested resource does not exist."}
 	case errors.Is(err, notifyq.ErrNotCancellable):

@@ -3,6 +3,8 @@ package users
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"strings"
 	"time"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
 const (
@@ -19,14 +23,38 @@ const (
 	deadDeviceKept = 7 * day
 )
 
-// Device is an app installation or browser that receives push notifications.
+// Device is an app installation or browser that receives push notifications, or a chat that the user has connected.
 type Device struct {
 	// Channel is where its jobs are scheduled, such as PUSH or PUSH.ios.
 	Channel notifyq.Channel
-	// Token is the device token. With a Subscription, it defaults to the endpoint.
+	// Token is the device token. With a Subscription, it defaults to the endpoint. With a WebhookURL, it is a name that is
+	// derived from it.
 	Token string
 	// Subscription is a browser's Web Push subscription, of at most 4 KiB. It is added to each payload as "subscription".
 	Subscription json.RawMessage
+	// WebhookURL is a chat's incoming webhook, for package chatwebhook. It is a secret, which only this struct, payloads and a
+	// user's export contain.
+	WebhookURL string
+}
+
+// webhookContact returns the row of a chat's webhook. Its name depends on the user, so that users can share a webhook. It also
+// depends on the URL, so that a new webhook does not inherit a suppression.
+func (c *Client) webhookContact(id string, d Device) (contact, error) {
+	hook := strings.TrimSpace(d.WebhookURL)
+	sum := sha256.Sum256([]byte(c.tenant + "\n" + id + "\n" + hook))
+	name := "webhook-" + hex.EncodeToString(sum[:8])
+	_, rule := httpclient.Anywhere.SecureTarget(hook)
+	switch {
+	case rule != "":
+		return contact{}, invalid("WebhookURL", rule)
+	case len(d.Subscription) > 0 && string(d.Subscription) != "null":
+		return contact{}, invalid("Subscription", "must be empty for a webhook")
+	case d.Token != "" && d.Token != name:
+		return contact{}, invalid("Token", "must be empty for a webhook, whose name is derived from its URL")
+	}
+	device, err := c.contactOf(d.Channel, name)
+	device.subscription = string(chathook.Subscription(hook))
+	return device, renamed("WebhookURL", err)
 }
 
 // checkDevice validates d and returns its row.
@@ -36,6 +64,9 @@ func (c *Client) checkDevice(id string, d Device) (contact, error) {
 	}
 	if covers(notifyq.ChannelEmail, d.Channel) || covers(notifyq.ChannelSMS, d.Channel) {
 		return contact{}, invalid("Channel", "must not be EMAIL or SMS; set those in the user's addresses")
+	}
+	if d.WebhookURL != "" {
+		return c.webhookContact(id, d)
 	}
 	var subscription []byte
 	if len(d.Subscription) > 0 && string(d.Subscription) != "null" {
@@ -306,8 +337,8 @@ func (c *Client) Devices(ctx context.Context, id string) (devices []Device, err 
 		if !found.device {
 			continue
 		}
-		d := Device{Channel: found.channel, Token: found.address}
-		if found.subscription != "" {
+		d := Device{Channel: found.channel, Token: found.address, WebhookURL: chathook.URL([]byte(found.subscription))}
+		if found.subscription != "" && d.WebhookURL == "" {
 			d.Subscription = json.RawMessage(found.subscription)
 		}
 		devices = append(devices, d)

@@ -93,6 +93,8 @@ const (
 	skipReplaced   skip = notifyq.ReasonReplaced
 	skipSensitive  skip = "sensitive"
 	skipCap        skip = "cap_reached"
+
+	skipNotSelected skip = "not_selected"
 )
 
 var skipTexts = map[skip]string{
@@ -105,6 +107,8 @@ var skipTexts = map[skip]string{
 	skipReplaced:   "A newer notice had replaced this one.",
 	skipSensitive:  "A sensitive notice creates no inbox item.",
 	skipCap:        "The item was not stored, because the tenant had reached its cap on inbox items.",
+
+	skipNotSelected: "The notice was limited to other channels.",
 }
 
 func (s skip) outcome(channel notifyq.Channel) Outcome {
@@ -172,7 +176,7 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 	}
 	found, err := c.readUsers(ctx, q, export, oneUserSQL, c.tenant, id)
 	if err != nil || len(found) == 0 {
-		return UserSummary{}, cmp.Or(err, notifyq.ErrNotFound)
+		return UserSummary{}, cmp.Or(err, errUnknownUser)
 	}
 	return found[0], nil
 }

@@ -106,7 +106,7 @@ func (f *fanOut) run(ctx context.Context) error {
 // expand stores the jobs and inbox items of the users who have not had the notice.
 func (f *fanOut) expand(ctx context.Context) error {
 	f.payloads = payloads{notice: f.n, set: f.c.cfg.Templates, tenant: f.c.tenant, zone: f.policyZone, limit: f.c.queue.PayloadLimit}
-	if err := f.checkTimes(); err != nil {
+	if err := cmp.Or(f.narrow(), f.checkTimes()); err != nil {
 		return err
 	}
 	if err := f.payloads.check(&f.category, f.fresh); err != nil {
@@ -296,13 +296,30 @@ func (f *fanOut) loadChoices(ctx context.Context) error {
 	return err
 }
 
+// narrow hides the contacts that Notice.Channels does not select.
+func (f *fanOut) narrow() error {
+	if f.n.Channels == nil {
+		return nil
+	}
+	used := f.category.channelNames()
+	for i, channel := range f.n.Channels {
+		if f.category.via(channel) == nil && len(covered(channel, used)) == 0 {
+			return invalid(fmt.Sprintf("Channels[%d]", i), fmt.Sprintf("must be one of the category's channels, %v", used))
+		}
+	}
+	for _, a := range f.fresh {
+		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool { return !f.n.reaches(c.channel) })
+	}
+	return nil
+}
+
 // checkTimes applies the rules that a replay is exempt from, because they depend on the clock or the category.
 func (f *fanOut) checkTimes() error {
 	n := f.n
 	switch {
 	case !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now):
 		return invalid("ExpiresAt", "must be in the future")
-	case f.category.via(Inbox) != nil && n.SendAt.After(f.now.Add(notifyq.Horizon)): // there may be no job to refuse it
+	case f.category.via(Inbox) != nil && n.uses(Inbox) && n.SendAt.After(f.now.Add(notifyq.Horizon)): // there may be no job to refuse it
 		return invalid("SendAt", "must be at most 365 days ahead")
 	}
 	return nil
@@ -318,10 +335,15 @@ func (f *fanOut) plan(a *addressee) (err error) {
 		a.sendAt = time.Time{}
 	}
 	for i := range f.category.Via {
-		if via := &f.category.Via[i]; via.Channel == Inbox {
-			a.channels[Inbox], err = f.planItem(a, via)
-		} else {
+		if via := &f.category.Via[i]; via.Channel != Inbox {
 			a.channels[via.Channel] = f.planJobs(a, via)
+		} else if f.n.uses(Inbox) {
+			a.channels[Inbox], err = f.planItem(a, via)
+		}
+	}
+	for _, channel := range f.category.channels() {
+		if !f.n.uses(channel) {
+			a.channels[channel] = skipNotSelected
 		}
 	}
 	if a.item != nil && f.avoids(store.CapInboxItems) {

@@ -47,7 +47,11 @@ type Notice struct {
 	Data     json.RawMessage
 	// Extra adds members, such as attachments or a sender, to the payloads of a channel. Without Config.Templates, it holds
 	// each channel's whole payload, and the inbox item's "title", "body" and "url". Its "data" for [Inbox] becomes Item.Data.
+	// An item's title and body are shortened if it would exceed 16 KiB.
 	Extra map[notifyq.Channel]json.RawMessage
+	// Channels, unless it is nil, limits the notice to these channels of its category. A fallback is used only if it is listed
+	// too. Users' preferences still apply.
+	Channels []notifyq.Channel
 	// DigestKey separates a user's digests, such as one for each discussion. It has at most 180 bytes.
 	DigestKey string
 	// Local reads the date and clock of SendAt and ExpiresAt in each user's time zone. A user without one gets them unchanged.
@@ -100,7 +104,7 @@ type Result struct {
 // Notify checks every recipient, but renders and validates only one job for each channel and locale. It does so for each job if:
 //   - The client has a validator of your own: Validate, ValidateSender, or an entry in Payloads other than a provider's Check.
 //     Pass smtp.Check itself, not a function that calls it, and check recipients in ValidateRecipient.
-//   - The notice is sensitive, its Data has a $contentRef, or the job is for a browser's subscription.
+//   - The notice is sensitive, its Data has a $contentRef, or the job is for a browser or a chat's webhook.
 //
 // A repeated sensitive notice is compared by a hash that is keyed with the user's secret, and that stays for Config.Retention.
 // Both are in the database, so a person who can read it can still find a short code by trying every value.
@@ -163,7 +167,7 @@ func (c *Client) checkNotice(n *Notice) error {
 	}
 	_, badName := templates.Payload(n.Template, "", nil)
 	err := cmp.Or(checkName("Key", n.Key, maxKeyBytes), checkCategoryName("Category", n.Category), renamed("Template", badName),
-		checkText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkTimes())
+		checkText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkChannels(), n.checkTimes())
 	if n.Group != "" {
 		err = cmp.Or(err, checkName("Group", n.Group, maxGroupBytes))
 	}
@@ -198,7 +202,11 @@ func (c *Client) checkExtra(n *Notice) error {
 			return err
 		}
 		field := fmt.Sprintf("Extra[%s]", channel)
-		if err := checkObject(field, n.Extra[channel], c.queue.PayloadLimit(channel)); err != nil {
+		limit := c.queue.PayloadLimit(channel)
+		if channel == Inbox { // it may have an email's text, which is then shortened
+			limit = max(limit, c.queue.PayloadLimit(notifyq.ChannelEmail))
+		}
+		if err := checkObject(field, n.Extra[channel], limit); err != nil {
 			return err
 		}
 		if content.IsTemplate(n.Extra[channel]) {
@@ -206,6 +214,31 @@ func (c *Client) checkExtra(n *Notice) error {
 		}
 	}
 	return nil
+}
+
+func (n *Notice) checkChannels() error {
+	switch {
+	case n.Channels != nil && len(n.Channels) == 0:
+		return invalid("Channels", "must not be empty; leave it out to use all of the category's channels")
+	case len(n.Channels) > maxAddresses:
+		return tooMany("Channels", maxAddresses)
+	}
+	for i, channel := range n.Channels {
+		if err := checkChannel(fmt.Sprintf("Channels[%d]", i), string(channel)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// uses reports whether Channels selects a channel, or one of its subchannels.
+func (n *Notice) uses(channel notifyq.Channel) bool {
+	return n.reaches(channel) || len(covered(channel, n.Channels)) > 0
+}
+
+// reaches reports whether Channels selects a contact on a channel.
+func (n *Notice) reaches(channel notifyq.Channel) bool {
+	return n.Channels == nil || slices.ContainsFunc(n.Channels, func(listed notifyq.Channel) bool { return covers(listed, channel) })
 }
 
 func (n *Notice) checkTimes() error {
@@ -257,6 +290,9 @@ func (n *Notice) fingerprint() []byte {
 	sendAt, expiresAt := n.timesIn("UTC")
 	text := unicode15.Appendf(nil, "%q %q %q %q %d %d %d %t %t %t", n.Category, n.Template, n.Group, n.DigestKey,
 		sendAt.UnixMicro(), expiresAt.UnixMicro(), int(n.Priority), n.Local, n.Sensitive, n.Replace)
+	if n.Channels != nil {
+		text = fmt.Appendf(text, " %s ", slices.Compact(slices.Sorted(slices.Values(n.Channels))))
+	}
 	if !n.Sensitive {
 		text = n.appendContents(text)
 	}

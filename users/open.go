@@ -35,6 +35,9 @@ type Setup struct {
 	Remote map[notifyq.Channel]func(payload json.RawMessage) error
 	// Categories has the declarations by name. Stored categories that it omits are left alone.
 	Categories map[string]Declaration
+	// KeepRefusedMailboxes keeps a mailbox off the suppression list when the provider refuses it, for example because an account
+	// can exist before its mailbox. The job still fails. Dead devices, opt-outs and delivery reports still cause suppressions.
+	KeepRefusedMailboxes bool
 }
 
 // Declaration is a [Category] with its policy and templates.
@@ -85,6 +88,7 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 		return nil, err
 	}
 	a := &App{worker: s.Worker}
+	core.Of(&a.worker).KeepsRefusedMailboxes = s.KeepRefusedMailboxes
 	if a.Queue, err = notifyq.NewClient(pool, cfg); err != nil {
 		return nil, within("Client.", err)
 	}

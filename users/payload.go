@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -47,6 +46,7 @@ type payloads struct {
 	// render reuses these, because it runs for each inbox item.
 	lastTemplate []byte
 	lastLocale   string
+	fittedExtra  []byte
 }
 
 // A gap is the reason why some users do not get a notice on a channel as it was meant.
@@ -65,7 +65,7 @@ type shapeKey struct {
 	channel notifyq.Channel
 	locale  string
 	digest  bool
-	browser bool // the job has a Web Push subscription
+	limits  size.Format // that the job's subscription implies
 }
 
 // A shape is the part of a payload that users have in common.
@@ -106,6 +106,9 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 		return nil
 	}
 	for via, channel := range category.channels() {
+		if !p.notice.uses(channel) {
+			continue
+		}
 		serving := sample.Serving(stems, string(channel))
 		if len(serving) == 0 {
 			p.missing = append(p.missing, channel)
@@ -142,7 +145,7 @@ func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Chann
 		}
 		rendered, err := p.render(u, channel, digest)
 		if err == nil && channel == Inbox {
-			_, err = storedItem("Template", rendered)
+			_, err = storedItem("Template", p.fitRendered(rendered))
 		}
 		if err == nil || isTooLong(err) { // try decides, for the channels that are used
 			return nil
@@ -174,7 +177,7 @@ func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
 // shape builds and checks a shape on its first use.
 func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape, err error) {
 	channel := to.channel
-	key := shapeKey{channel, u.Locale, digest != nil, to.subscription != ""}
+	key := shapeKey{channel, u.Locale, digest != nil, size.OfSubscription([]byte(to.subscription))}
 	if s, ok := p.shapes[key]; ok {
 		return s, nil
 	}
@@ -243,7 +246,7 @@ func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedPa
 // try renders the first job of a shape, and warns if it will not be sent as it was meant. It returns why the job refuses the
 // notice. After check, that is only a sensitive message that is too long.
 func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) error {
-	if to.subscription != "" { // it implies the limits of Web Push, whatever the channel's name
+	if to.subscription != "" { // it implies limits, whatever the channel's name
 		s.extra = strictjson.WithMember(s.extra, "subscription", []byte(to.subscription))
 	}
 	strict := content.WithTemplate(s.extra, s.template, content.User{ID: u.ID, Name: u.Name})
@@ -271,10 +274,7 @@ const willFail = "the provider will probably refuse the message: "
 // measure warns of a plain payload that is too long for its channel. The client may have no validator that refuses it.
 func (p *payloads) measure(to *contact, payload []byte) {
 	base, _, _ := strings.Cut(strings.ToLower(string(to.channel)), ".")
-	limits := size.ByName[base]
-	if to.subscription != "" {
-		limits = size.Push
-	}
+	limits := cmp.Or(size.OfSubscription([]byte(to.subscription)), size.ByName[base])
 	if limits == "" || limits == size.Unlimited {
 		return
 	}
@@ -365,7 +365,7 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return storedItem("Template", rendered)
+		return storedItem("Template", p.fitRendered(rendered))
 	}
 	item, err := try(false)
 	if err == nil || !p.lenient || !slices.Contains(sample.Files(p.set)[p.notice.Template], "inbox") {
@@ -407,6 +407,9 @@ func (c *Client) missingFiles(ctx context.Context) (missing []sample.MissingFile
 
 // extra returns the entry of Notice.Extra for a channel, or else for the nearest channel that covers it.
 func (p *payloads) extra(channel notifyq.Channel) []byte {
+	if channel == Inbox {
+		return p.inboxExtra()
+	}
 	for {
 		if extra, ok := p.notice.Extra[channel]; ok {
 			return bytes.TrimSpace(extra)
@@ -449,50 +452,6 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 		return slices.Concat([]byte("["), bytes.Join(elements, []byte(",")), []byte("]")), nil
 	}
 	return value, nil
-}
-
-// item returns the content of a user's inbox item.
-func (p *payloads) item(u *User) ([]byte, error) {
-	s, err := p.shape(u, &contact{channel: Inbox}, nil)
-	if err != nil {
-		return nil, err
-	}
-	if p.set == nil {
-		return storedItem("Extra[INBOX]", s.extra)
-	}
-	item, err := p.renderItem(u)
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
-		return nil, invalid(broken.Field, broken.Rule+"; an inbox item cannot show a content reference")
-	}
-	return item, err
-}
-
-// storedItem checks an inbox item, and returns its stored form. field is the name in errors.
-func storedItem(field string, item []byte) ([]byte, error) {
-	// Only these members are stored, so that the inbox shows what was checked.
-	var parts struct {
-		Title string   `json:"title,omitempty"`
-		Body  string   `json:"body,omitempty"`
-		URL   string   `json:"url,omitempty"`
-		Data  ItemData `json:"data,omitempty"`
-	}
-	if json.Unmarshal(item, &parts) != nil || parts.Title+parts.Body == "" {
-		return nil, invalid(field, "must give the inbox item a title or a body, as strings")
-	}
-	item, _ = json.Marshal(parts) // strings cannot fail
-	broken := size.Check(size.Inbox, item)
-	switch link, err := url.Parse(parts.URL); {
-	case len(broken) > 0:
-		return nil, invalid(field, broken[0].Rule)
-	case err != nil || link.Scheme == "javascript" || link.Scheme == "vbscript" || link.Scheme == "data":
-		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
-	}
-	if parts.Data != "" { // stored as a string, because jsonb would change or refuse some numbers
-		data := quote(string(parts.Data))
-		parts.Data = ItemData(data)
-		item, _ = json.Marshal(parts)
-	}
-	return item, nil
 }
 
 func quote(text string) []byte {

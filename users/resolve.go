@@ -141,7 +141,7 @@ func (h *hooks) render(ctx context.Context, d *notifyq.Delivery) error {
 	return nil
 }
 
-// keepSubscription gives a digest for a browser the subscription of its items, without which it cannot be sent.
+// keepSubscription gives a digest for a device the subscription of its items, without which it cannot be sent.
 func keepSubscription(d *notifyq.Delivery) {
 	if d.User == "" || len(d.Items) == 0 {
 		return

@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -146,4 +147,30 @@ func TestABatchImportsPreferencesAndNamesEveryBadUser(t *testing.T) {
 	require.JSONEq(t, listed, s.ok(acme, "PATCH /users/a/preferences", listed))
 	s.ok(acme, "PATCH /users/a/preferences", `{"preferences": [{"category": "*", "channel": "EMAIL", "enabled": true}]}`)
 	require.NotContains(t, s.ok("acme:read", "GET /suppressions", ""), "a@example.com")
+}
+
+func TestAnUnknownUserGetsA404WithTheRemedy(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	for _, request := range []string{"GET /users/bob", "GET /users/bob/preferences", "GET /users/bob/inbox"} {
+		require.Contains(t, s.refused(acme, request, "", http.StatusNotFound, "not_found").Detail, "PUT /users/", request)
+	}
+}
+
+func TestANoticeIsNarrowedToAUsersWebhook(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	const hook = "https://discord.com/api/webhooks/1/s3cret"
+	s.ok(acme, "POST /users/"+ann+"/devices", `{"channel": "PUSH", "webhookUrl": "`+hook+`"}`)
+	require.Contains(t, s.ok(acme, "GET /users/"+ann+"/devices", ""), hook)
+	s.ok(root, "PUT /categories/mention", `{"via": [{"channel": "PUSH"}, {"channel": "EMAIL"}]}`)
+	notice := `{"idempotencyKey": "a", "category": "mention", "to": ["` + ann + `"], "data": {"issue": "a"}, "channels": ["%s"]}`
+	s.refused(acme, "POST /notices", fmt.Sprintf(notice, "SMS"), http.StatusBadRequest, "invalid_request")
+	jobs := parse[struct{ Jobs []string }](t, s.ok(acme, "POST /notices", fmt.Sprintf(notice, "push"))).Jobs
+	require.Len(t, jobs, 1)
+	for _, request := range []string{"GET /notifications/" + jobs[0], "GET /notifications", "GET /notifications/" + jobs[0] + "/events"} {
+		require.NotContains(t, s.ok("acme:read", request, ""), "s3cret", request)
+	}
+	s.refused("acme:read", "GET /users/"+ann+"/devices", "", http.StatusForbidden, "forbidden")
+	require.NotContains(t, s.logs.String(), "s3cret")
 }

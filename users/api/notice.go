@@ -69,6 +69,7 @@ type notice struct {
 	Template string                              `json:"template,omitempty" doc:"Defaults to the category"`
 	Data     json.RawMessage                     `json:"data,omitempty" doc:"The template's variables, an object of at most 60 KiB"`
 	Extra    map[notifyq.Channel]json.RawMessage `json:"extra,omitempty" maxProperties:"16" doc:"Members to add to each channel's payloads. On a server without templates, the whole payloads"`
+	Channels []notifyq.Channel                   `json:"channels,omitempty" minItems:"1" maxItems:"16" doc:"Limits the notice to these channels of its category"`
 
 	DigestKey string    `json:"digestKey,omitempty" maxLength:"180" doc:"Separates a user's digests, such as one for each discussion"`
 	SendAt    wire.Time `json:"sendAt,omitzero"`
@@ -101,7 +102,7 @@ func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) 
 	done, err := s.of(c).Notify(ctx, users.Notice{
 		Key: n.IdempotencyKey, Category: n.Category, To: n.To, Template: n.Template, Data: n.Data, Extra: n.Extra, DigestKey: n.DigestKey,
 		SendAt: n.SendAt.Time, ExpiresAt: n.ExpiresAt.Time, Local: n.Local, Priority: priorities[n.Priority],
-		Group: n.Group, Replace: n.Replace, Sensitive: n.Sensitive,
+		Group: n.Group, Replace: n.Replace, Sensitive: n.Sensitive, Channels: n.Channels,
 	})
 	result := noticeResult{
 		Jobs: each(done.Jobs, uuid.UUID.String), Replayed: append([]string{}, done.Replayed...), Unreached: append([]string{}, done.Unreached...),

@@ -63,6 +63,7 @@ func serve(t *testing.T) *server {
 	set, err := templates.New(templates.Config{FS: fstest.MapFS{
 		"mention/email.tmpl": {Data: []byte(`{{define "subject"}}{{.Data.issue}}{{end}}{{define "text"}}Hello{{end}}`)},
 		"mention/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.issue}}{{end}}`)},
+		"mention/push.tmpl":  {Data: []byte(`{{.Data.issue}}`)},
 	}})
 	require.NoError(t, err)
 	people, err := users.New(db.Pool, queue, users.Config{Templates: set, URL: "https://notify.example", Origins: []string{"https://app.example"}})

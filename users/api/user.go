@@ -139,8 +139,9 @@ func (s server) putUsers(ctx context.Context, c *route.Call) (route.Reply, error
 // device has the fields of users.Device.
 type device struct {
 	Channel      notifyq.Channel `json:"channel" doc:"Where its jobs are scheduled, such as PUSH or PUSH.ios"`
-	Token        string          `json:"token,omitempty" doc:"Required without a subscription"`
+	Token        string          `json:"token,omitempty" doc:"Required without a subscription or a webhook"`
 	Subscription json.RawMessage `json:"subscription,omitempty" doc:"A browser's Web Push subscription, of at most 4 KiB"`
+	WebhookURL   string          `json:"webhookUrl,omitempty" maxLength:"2048" doc:"A chat's incoming webhook"`
 }
 
 type storedDevice struct {
@@ -148,6 +149,7 @@ type storedDevice struct {
 	Channel      notifyq.Channel `json:"channel"`
 	Token        string          `json:"token"`
 	Subscription json.RawMessage `json:"subscription,omitempty"`
+	WebhookURL   string          `json:"webhookUrl,omitempty"`
 }
 
 type devices struct {
@@ -171,7 +173,7 @@ func (s server) changeDevice(change func(*users.Client, context.Context, string,
 func (s server) listDevices(ctx context.Context, c *route.Call) (route.Reply, error) {
 	all, err := s.of(c).Devices(ctx, userID(c))
 	items := each(all, func(d users.Device) storedDevice {
-		return storedDevice{Channel: d.Channel, Token: d.Token, Subscription: d.Subscription}
+		return storedDevice{Channel: d.Channel, Token: d.Token, Subscription: d.Subscription, WebhookURL: d.WebhookURL}
 	})
 	return route.Reply{Body: devices{Items: items}}, err
 }

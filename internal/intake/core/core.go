@@ -11,6 +11,7 @@ package core
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -70,6 +71,9 @@ type Methods[Policy any] interface {
 	// WarnOfCopies reports and returns the Warning of a notifyq.Erased for some recipients.
 	WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string
 }
+
+// ErrUnknownUser is wrapped together with notifyq.ErrNotFound.
+var ErrUnknownUser = errors.New("this tenant has no such user; store the user with Put first")
 
 // Users is what package users adds to a client.
 type Users struct {

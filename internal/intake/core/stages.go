@@ -47,6 +47,8 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 	// Users is set by users.Client.Attach, which must be called only once.
 	Users       *UserStages[Queue, Target, Delivery]
 	AttachCalls int
+	// KeepsRefusedMailboxes exempts undeliverable mailboxes from AutoSuppress; see users.Setup.
+	KeepsRefusedMailboxes bool
 	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.
 	ListsReviewed bool
 }

@@ -91,8 +91,20 @@ func (r *runner) notice(s step, category step) users.Notice {
 	if s.has("expires") {
 		n.ExpiresAt = time.Now().Add(s.duration("ahead") + category.duration("delay") + s.duration("expires"))
 	}
+	if strings.HasSuffix(key, "4") {
+		n.Channels = channelsWithoutInbox(category)
+	}
 	r.notices[key] = n
 	return n
+}
+
+func channelsWithoutInbox(category step) (all []notifyq.Channel) {
+	for _, name := range []string{"channel", "fallback", "also"} {
+		if category.has(name) {
+			all = append(all, notifyq.Channel(category.text(name)))
+		}
+	}
+	return all
 }
 
 // notify sends or repeats a notice, and compares the result with the ledger. Each job becomes a request.
@@ -108,6 +120,9 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 		return err
 	}
 	n := r.notice(s, category)
+	if n.Channels != nil && !slices.Equal(n.Channels, channelsWithoutInbox(category)) { // the model narrows only the inbox
+		return nil
+	}
 	result, err := r.callNotify(testmode.WithSharing(ctx), s, n)
 	if err != nil {
 		return ignore(err, notifyq.ErrBacklogFull)
@@ -138,7 +153,7 @@ func (r *runner) notify(ctx context.Context, s step) (err error) {
 	added, err := r.addRequests(ctx, action{s, begin}, result.Jobs, backlog)
 	for _, u := range fresh {
 		own := filter(added, func(req *request) bool { return userOf(req.step) == u })
-		item := category.has("inbox") && !n.Sensitive && (s.has("ahead") && !outdated || !s.has("ahead") && !now.forbidsChannel(u, n.Category, "INBOX"))
+		item := category.has("inbox") && n.Channels == nil && !n.Sensitive && (s.has("ahead") && !outdated || !s.has("ahead") && !now.forbidsChannel(u, n.Category, "INBOX"))
 		if held := !s.has("ahead") && now.pausesGroupOf(s); held && outdated {
 			item = false
 		} else if item && held {

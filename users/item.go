@@ -1,0 +1,117 @@
+package users
+
+// This file builds the content of a notice's inbox items.
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"sort"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/size"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// item returns the content of a user's inbox item.
+func (p *payloads) item(u *User) ([]byte, error) {
+	s, err := p.shape(u, &contact{channel: Inbox}, nil)
+	if err != nil {
+		return nil, err
+	}
+	if p.set == nil {
+		return storedItem("Extra[INBOX]", s.extra)
+	}
+	item, err := p.renderItem(u)
+	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
+		return nil, invalid(broken.Field, broken.Rule+"; an inbox item cannot show a content reference")
+	}
+	return item, err
+}
+
+// inboxExtra returns the entry of Notice.Extra for the inbox, shortened once for all users.
+func (p *payloads) inboxExtra() []byte {
+	if given := p.notice.Extra[Inbox]; p.fittedExtra == nil && given != nil {
+		p.fittedExtra = p.fit(bytes.TrimSpace(given))
+	}
+	return p.fittedExtra
+}
+
+// fitRendered shortens the texts from Notice.Extra again, if the template's members leave too little room for them.
+func (p *payloads) fitRendered(item []byte) []byte {
+	if extra := p.inboxExtra(); strictjson.Member(extra, "body") == nil && strictjson.Member(extra, "title") == nil {
+		return item
+	}
+	return p.fit(item)
+}
+
+// fit shortens the longer of an inbox item's body and title, and then the other if necessary. It leaves the item as it is if
+// that is not enough, or if it is malformed.
+func (p *payloads) fit(item []byte) []byte {
+	const maxEscapeBytes = len(`\u0000`)
+	var parts itemParts
+	if len(item) <= size.InboxBytes/maxEscapeBytes || json.Unmarshal(item, &parts) != nil || parts.fit() {
+		return item
+	}
+	texts := []*string{&parts.Body, &parts.Title}
+	if len(parts.Title) > len(parts.Body) {
+		slices.Reverse(texts)
+	}
+	for _, text := range texts {
+		whole := *text
+		if len(whole) > size.InboxBytes { // bounds the search
+			whole = size.Cut(whole, size.InboxBytes+1, size.Plain, "…")
+		}
+		cutTo := func(n int) bool {
+			*text = size.Excerpt(whole, n, size.Plain, "…")
+			return parts.fit()
+		}
+		const least = 100 // characters
+		if cutTo(least + sort.Search(size.InboxBytes, func(n int) bool { return !cutTo(least + n + 1) })) {
+			p.warn(Inbox, fmt.Sprintf("the item was shortened, because it must be at most %d bytes", size.InboxBytes))
+			return parts.encode()
+		}
+	}
+	return item
+}
+
+// itemParts are the only members that are stored, so that the inbox shows what was checked.
+type itemParts struct {
+	Title string   `json:"title,omitempty"`
+	Body  string   `json:"body,omitempty"`
+	URL   string   `json:"url,omitempty"`
+	Data  ItemData `json:"data,omitempty"`
+}
+
+func (parts *itemParts) encode() []byte {
+	item, _ := json.Marshal(parts) // strings cannot fail
+	return item
+}
+
+func (parts *itemParts) fit() bool { return len(size.Check(size.Inbox, parts.encode())) == 0 }
+
+// storedItem checks an inbox item, and returns its stored form. field is the name in errors.
+func storedItem(field string, item []byte) ([]byte, error) {
+	var parts itemParts
+	if json.Unmarshal(item, &parts) != nil || parts.Title+parts.Body == "" {
+		return nil, invalid(field, "must give the inbox item a title or a body, as strings")
+	}
+	item = parts.encode()
+	broken := size.Check(size.Inbox, item)
+	switch link, err := url.Parse(parts.URL); {
+	case len(broken) > 0:
+		return nil, invalid(field, broken[0].Rule)
+	case err != nil || link.Scheme == "javascript" || link.Scheme == "vbscript" || link.Scheme == "data":
+		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
+	}
+	if parts.Data != "" { // stored as a string, because jsonb would change or refuse some numbers
+		data := quote(string(parts.Data))
+		parts.Data = ItemData(data)
+		item = parts.encode()
+	}
+	return item, nil
+}
