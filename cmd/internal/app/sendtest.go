@@ -28,13 +28,13 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
-// testPayload is valid for every provider except Web Push, which needs a subscription.
+// testPayload is valid for every provider except those that need a subscription.
 const testPayload = `{"subject":"notifyq test","title":"notifyq test","text":"This is a test message from notifyq."}`
 
 const sendTestUsage = `Usage: notifyq-worker send-test CHANNEL RECIPIENT [PAYLOAD]
 
 Sends one real message with the channel's provider and prints the response. It needs no database and does not retry.
-PAYLOAD is JSON or @FILE, and defaults to a short text. For Web Push, it must include the browser's subscription.
+PAYLOAD is JSON or @FILE, and defaults to a short text. For Web Push and chat webhooks, it must include the subscription.
 
 If the channel has several providers, the first is used. To test another, put -provider NAME before CHANNEL.
 `

@@ -154,6 +154,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	case settings.ProviderHTTP:
 		gateway, err := httpprovider.New(httpprovider.Config{
 			URL: s.ProviderURL, MaxIdle: s.WorkerConcurrency, Transport: Transport(s), Senders: s.EmailSenders,
+			RawBody: s.ProviderURLRawBody,
 		})
 		if err != nil {
 			return nil, fmt.Errorf("PROVIDER_URL: %w", err)

@@ -62,6 +62,10 @@ var fakes = map[string]struct {
 		payload: `{"text":"y","subscription":{"keys":{"auth":"BTBZMqHH6r4Tts7J_aSIgg",` +
 			`"p256dh":"BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZGH6SRpkNtoIAiw4"}}}`,
 	},
+	"chatwebhook": {
+		secret: func(r *http.Request) string { return r.URL.Path }, want: "/secret", id: "none",
+		given: func(string) map[string]string { return map[string]string{"CHATWEBHOOK_ALLOW_CIDRS": "127.0.0.0/8"} },
+	},
 	"vonage": {response: `{"messages":[{"status":"0","message-id":"told"}]}`, secret: basic, want: "01234567:0123456789abcdef"},
 }
 
@@ -140,6 +144,8 @@ func testEveryVendor(t *testing.T, noProxy string, wantProxy bool) {
 			d.Recipient = "ann@example.test"
 		case v.Name == "webpush":
 			d.Recipient = server.URL
+		case v.Name == "chatwebhook":
+			d.Payload = []byte(`{"text":"y","subscription":{"url":"` + server.URL + `/secret"}}`)
 		}
 		receipt, err := set.Channels[v.Channel].Provider.Deliver(t.Context(), d)
 		require.NoError(t, err, v.Name)

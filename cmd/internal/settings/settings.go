@@ -101,6 +101,7 @@ type Settings struct {
 	Vendors         vendors.Values          // of the vendors that are used
 
 	ProviderURLDeduplicates bool
+	ProviderURLRawBody      bool
 
 	Routes   map[notifyq.Channel]map[string]Limits // each provider's limits, for channels that need a route
 	accounts map[string]*Settings                  // labelled accounts, by provider name
@@ -137,8 +138,9 @@ type Settings struct {
 	// Warnings lists environment variables that are ignored or probably wrong, such as mistyped settings.
 	Warnings []string
 
-	senderLists string      // EMAIL_SENDERS in a canonical form
-	more        []slog.Attr // printed in addition to the table's settings
+	anySenderName bool        // is applied to EmailSenders
+	senderLists   string      // EMAIL_SENDERS in a canonical form
+	more          []slog.Attr // printed in addition to the table's settings
 }
 
 // Providers that are not vendor APIs.
@@ -304,6 +306,9 @@ func lookup(environ []string) map[string]string {
 func (s *Settings) fillIn(given map[string]string) {
 	set := func(name string) bool { return given[name] != "" }
 	s.senderLists = canonicalSenders(given["EMAIL_SENDERS"])
+	if s.anySenderName {
+		s.EmailSenders = s.EmailSenders.WithAnyName()
+	}
 	if s.WorkerBatchSize > 0 && !set("WORKER_CONCURRENCY") {
 		s.WorkerConcurrency = min(s.WorkerConcurrency, s.WorkerBatchSize)
 	}

@@ -137,6 +137,8 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		"MAX_UNANSWERED_CALLS":           {"0", "1001"},
 		"DISABLE_HIGH_PRIORITY_SLOT":     {"canary"},
 		"PROVIDER_URL_DEDUPLICATES":      {"canary"},
+		"PROVIDER_URL_RAW_BODY":          {"canary"},
+		"EMAIL_ANY_SENDER_NAME":          {"canary"},
 		"LOW_PRIORITY_SHARE":             {"0.91", "-0", "NaN", "Inf", "1e-1", "0x1p-2", ".5", "0.", "0,5", " 0"},
 		"RATE_LIMIT_MAX":                 {"-1", "10001"},
 		"RATE_LIMIT_RESERVE":             {"-1", "10000", "1"},
@@ -182,7 +184,7 @@ func TestInvalidValueErrorNamesSettingButNotValue(t *testing.T) {
 		require.False(t, names[row.name], row.name)
 		names[row.name] = true
 	}
-	require.Len(t, names, 95)
+	require.Len(t, names, 97)
 }
 
 // A setting that this role ignores may be used later, and is logged at startup.

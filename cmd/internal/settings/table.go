@@ -103,6 +103,8 @@ func jobRows(s *Settings) []setting {
 			"default action when the outcome of a delivery is unknown; park dead-letters the job").readBy(RoleAPI),
 		row("EMAIL_SENDERS", "", senders(&s.EmailSenders),
 			"addresses and domains allowed as an email's from; semicolons separate lists, and TENANT= starts a tenant's list"),
+		row("EMAIL_ANY_SENDER_NAME", "false", boolean(&s.anySenderName),
+			"let a tenant without a list of senders give the configured address any name").readBy(RoleWorker),
 		row("RECIPIENT_FORMS", FormsApart, word(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
 			"recipient matching in notifyq-api, and in workers with USERS=true; together ignores email case and phone number formatting, and aliases also ignores +tags").readBy(RoleAPI),
 		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
@@ -186,6 +188,7 @@ func providerRows(s *Settings) []setting {
 	return append(rows, group(
 		groupOf(ProviderHTTP),
 		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "URL that deliveries are posted to").keptSecret(),
+		row("PROVIDER_URL_RAW_BODY", "false", boolean(&s.ProviderURLRawBody), "post only the payload, without the envelope"),
 		row("PROVIDER_URL_DEDUPLICATES", "false", boolean(&s.ProviderURLDeduplicates),
 			"declare that the gateway delivers each idempotency key only once, so that MAX_UNANSWERED_CALLS does not apply"),
 	)...)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/providers/apns"
+	"github.com/notifyq/notifyq/providers/chatwebhook"
 	"github.com/notifyq/notifyq/providers/fcm"
 	"github.com/notifyq/notifyq/providers/mailgun"
 	"github.com/notifyq/notifyq/providers/postmark"
@@ -246,14 +248,11 @@ func pushes() []Vendor {
 				},
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
-				cfg := webpush.Config{Key: set["WEBPUSH_KEY"], Subject: set["WEBPUSH_SUBJECT"], Transport: env.Transport}
-				if text := set["WEBPUSH_ALLOW_CIDRS"]; text != "" {
-					var err error
-					if cfg.AllowCIDRs, err = httpclient.ParseNetworks(text); err != nil {
-						return nil, &notifyq.InvalidError{Field: "AllowCIDRs", Rule: err.Error()}
-					}
+				allowed, err := set.networks("WEBPUSH_ALLOW_CIDRS")
+				if err != nil {
+					return nil, err
 				}
-				return webpush.New(cfg)
+				return webpush.New(webpush.Config{Key: set["WEBPUSH_KEY"], Subject: set["WEBPUSH_SUBJECT"], AllowCIDRs: allowed, Transport: env.Transport})
 			},
 		},
 	}
@@ -281,7 +280,32 @@ func chats() []Vendor {
 				return telegram.New(telegram.Config{Token: set["TELEGRAM_TOKEN"], URL: set["TELEGRAM_URL"], Transport: env.Transport})
 			},
 		},
+		{
+			Name: "chatwebhook", Channel: chat, Payload: chatwebhook.Check,
+			Settings: []Setting{
+				{Name: "CHATWEBHOOK_ALLOW_CIDRS", Meaning: "private CIDR ranges in which chats' webhooks are allowed", Example: "10.0.0.0/8", Optional: true},
+			},
+			New: func(set Values, env Env) (notifyq.Provider, error) {
+				allowed, err := set.networks("CHATWEBHOOK_ALLOW_CIDRS")
+				if err != nil {
+					return nil, err
+				}
+				return chatwebhook.New(chatwebhook.Config{AllowCIDRs: allowed, Transport: env.Transport})
+			},
+		},
 	}
+}
+
+// networks returns no ranges for a setting that is unset.
+func (set Values) networks(name string) ([]netip.Prefix, error) {
+	if set[name] == "" {
+		return nil, nil
+	}
+	ranges, err := httpclient.ParseNetworks(set[name])
+	if err != nil {
+		return nil, &notifyq.InvalidError{Field: "AllowCIDRs", Rule: err.Error()}
+	}
+	return ranges, nil
 }
 
 // batchSize returns the setting that enables batches. The provider enforces the limit.

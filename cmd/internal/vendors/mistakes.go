@@ -176,6 +176,10 @@ var remedies = map[string][]remedy{
 		{codes: "unknown_method", text: "SLACK_URL must end in /api"},
 		{text: "SLACK_TOKEN must be the app's Bot User OAuth Token (xoxb-…) with the chat:write scope; reinstall the app after adding a scope"},
 	},
+	"chatwebhook": {
+		{text: "the payload's subscription.url must be the webhook's whole URL; CHATWEBHOOK_ALLOW_CIDRS is needed only for a private server"},
+		{codes: noCode, permanent: true, text: "if the chat server has a private address, add its range to CHATWEBHOOK_ALLOW_CIDRS"},
+	},
 	"telegram": {
 		{codes: "chat_not_found not_started not_member", permanent: true, text: "use the chat's numeric ID; the user must first start the bot of TELEGRAM_TOKEN, or add it to the group"},
 		{text: "TELEGRAM_TOKEN must be the bot's current token from @BotFather"},
