@@ -1,0 +1,61 @@
+package docs_test
+
+import (
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/message"
+	"github.com/notifyq/notifyq/providers/chatwebhook"
+	"github.com/notifyq/notifyq/users"
+)
+
+// The snippets of docs/guides/replace.md.
+func _(people *users.Client, tx *sql.Tx, subject, html, link string, watchers []string) error {
+	mail, err := message.Email{Subject: subject, HTML: html}.Payload() // from your renderer
+	if err != nil {
+		return err
+	}
+	item, _ := json.Marshal(map[string]string{"title": subject, "url": link})
+	_, err = people.InSQL(tx).Notify(ctx, users.Notice{
+		Key: "comment-981", Category: "comment", To: watchers,
+		Extra: map[notifyq.Channel]json.RawMessage{notifyq.ChannelEmail: mail, users.Inbox: item},
+	})
+	return err
+}
+
+func _(people *users.Client, tx *sql.Tx, id, name, address string) (err error) {
+	err = people.InSQL(tx).Put(ctx, users.User{
+		ID: id, Name: name, Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: address},
+	})
+	return err
+}
+
+func _(createdAt time.Time, switchAt map[string]time.Time, sendTheOldWay func() error) error {
+	if createdAt.Before(switchAt["comment"]) {
+		return sendTheOldWay()
+	}
+	return nil
+}
+
+func _(people *users.Client, tx *sql.Tx, notice users.Notice, mentioned []string) error {
+	for _, id := range mentioned {
+		notice.To = []string{id}
+		if _, err := people.InSQL(tx).Notify(ctx, notice); err != nil && !errors.Is(err, notifyq.ErrKeyReused) {
+			return err
+		}
+	}
+	return nil
+}
+
+// The snippet of docs/providers/chatwebhook.md.
+//
+//nolint:ineffassign,staticcheck,wastedassign // a snippet
+func _(people *users.Client, hookURL string) {
+	chat, err := chatwebhook.New(chatwebhook.Config{})
+
+	err = people.AddDevice(ctx, "u42", users.Device{Channel: "DISCORD", WebhookURL: hookURL})
+	use(chat, err)
+}
