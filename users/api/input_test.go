@@ -168,9 +168,9 @@ func TestANoticeIsNarrowedToAUsersWebhook(t *testing.T) {
 	s.refused(acme, "POST /notices", fmt.Sprintf(notice, "SMS"), http.StatusBadRequest, "invalid_request")
 	jobs := parse[struct{ Jobs []string }](t, s.ok(acme, "POST /notices", fmt.Sprintf(notice, "push"))).Jobs
 	require.Len(t, jobs, 1)
-	for _, request := range []string{"GET /notifications/" + jobs[0], "GET /notifications", "GET /notifications/" + jobs[0] + "/events"} {
-		require.NotContains(t, s.ok("acme:read", request, ""), "s3cret", request)
+	for _, request := range []string{"", "/" + jobs[0], "/" + jobs[0] + "/explain", "/" + jobs[0] + "/history"} {
+		require.NotContains(t, s.ok("acme:read", "GET /notifications"+request, ""), "s3cret", request)
 	}
-	s.refused("acme:read", "GET /users/"+ann+"/devices", "", http.StatusForbidden, "forbidden")
+	s.refused("acme:read", "GET /users/"+ann+"/devices", "", http.StatusForbidden, "missing_scope")
 	require.NotContains(t, s.logs.String(), "s3cret")
 }
