@@ -110,7 +110,7 @@ func TestAnyNameAppliesOnlyToTheConfiguredAddress(t *testing.T) {
 	configured := Address{Name: "Shop", Email: "noreply@shop.example"}
 	lists, err := NewSenders(map[string][]string{"listed": {"listed.example"}})
 	require.NoError(t, err)
-	for _, without := range []*Senders{nil, lists} {
+	for _, without := range []*Senders{nil, new(Senders), lists} {
 		with := without.WithAnyName().With("acme", nil)
 		from, warning, err := with.Choose("acme", Address{Name: "Jon", Email: "NoReply@shop.example"}, configured)
 		require.NoError(t, err)
