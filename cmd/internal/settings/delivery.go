@@ -38,7 +38,7 @@ func timeoutFor(provider string) time.Duration {
 	switch {
 	case provider == ProviderSMTP:
 		return 10 * time.Minute // RFC 5321's timeout for the reply to the final dot
-	case vendors.Find(provider) != nil:
+	case vendors.Find(provider) != nil && provider != "chatwebhook": // anybody can connect a webhook that hangs
 		return time.Minute
 	default:
 		return 10 * time.Second

@@ -124,6 +124,15 @@ func TestTimeoutSuitsTheProviderOfTheChannel(t *testing.T) {
 	}
 }
 
+func TestAChatWebhookKeepsTheShortTimeout(t *testing.T) {
+	t.Parallel()
+	for channel, provider := range map[notifyq.Channel]string{"CHAT": "PROVIDER=chatwebhook", "DISCORD": "PROVIDER_DISCORD=chatwebhook"} {
+		s, err := Load([]string{databaseEnv, "CHANNELS=" + string(channel), provider}, Options{Role: RoleWorker})
+		require.NoError(t, err)
+		require.Equal(t, 10*time.Second, s.TimeoutOf(channel), provider)
+	}
+}
+
 // Workers with different CHANNELS may share an environment.
 func TestProviderForUnservedChannelIsAllowed(t *testing.T) {
 	t.Parallel()

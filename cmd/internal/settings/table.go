@@ -166,7 +166,7 @@ func providerRows(s *Settings) []setting {
 		row("PROVIDER", "", word(&s.Provider, providers()...),
 			"default provider; notifyq-worker requires it unless every channel has its own, and -dev defaults to mock, which delivers nothing"),
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
-			"timeout per attempt; the default is 60000 for vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
+			"timeout per attempt; the default is 60000 for most vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
 	)
 	rows = append(rows, proxyRows(s)...)
 	rows = append(rows, group(
