@@ -19,13 +19,16 @@ const unlimited = size.Unlimited
 // limitsOf returns the limits of a message. A vendor's member reveals them if neither the file nor the channel does.
 func (j *job) limitsOf(f *file, m members) size.Format {
 	base := baseOf(string(j.channel))
+	named := size.ByName[base]
+	if f != nil && f.limits != "" {
+		named = f.limits
+	}
+	mayBeChat := named == "" || named == size.Slack || named == size.Telegram
 	switch {
-	case (f == nil || f.limits != unlimited) && chathook.URL(m["subscription"]) != "": // one file may serve several chats
+	case mayBeChat && chathook.URL(m["subscription"]) != "": // one file may serve several chats
 		return size.OfSubscription(m["subscription"])
-	case f != nil && f.limits != "":
-		return f.limits
-	case size.ByName[base] != "":
-		return size.ByName[base]
+	case named != "":
+		return named
 	case m["slack"] != nil:
 		return size.Slack
 	case m["telegram"] != nil, base == "chat":

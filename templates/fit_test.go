@@ -209,6 +209,7 @@ func TestWhatCannotBeShortenedIsRefusedOnlyAtScheduling(t *testing.T) {
 func TestWhichLimitsApply(t *testing.T) {
 	t.Parallel()
 	const text = `«text:{{.Data.v}}»`
+	const discord = `"subscription":{"url":"https://discord.com/api/webhooks/1/a"}`
 	for _, c := range []struct {
 		channel, source, kept string
 		want                  int
@@ -221,6 +222,11 @@ func TestWhichLimitsApply(t *testing.T) {
 		{"TEAM", `«markup:slack»` + text, `"a":1`, 40_000},
 		{"CHAT", `«markup:plain»` + text, `"a":1`, 4096},
 		{"BOT", `«markup:markdown»` + text, `"telegram":{"parse_mode":"MarkdownV2"}`, 4096},
+		{"SLACK", text, discord, 2000},
+		{"SMS", text, discord, 1600}, // a fallback can share its primary's payload
+		{"SMS", text, `"subscription":{"url":"https://shop.example/billing"}`, 1600},
+		{"PUSH", text, `"subscription":{"url":"https://shop.example/billing"}`, 3918},
+		{"CHAT", `«markup:plain»«limits:sms»` + text, discord, 1600},
 	} {
 		set := load(t, "t/"+c.channel+".tmpl", c.source)
 		got := scheduleAndDeliver(t, set, notifyq.Channel(c.channel), variables{"v": strings.Repeat("a", 50_000)}, c.kept)
