@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
@@ -49,6 +50,8 @@ func (o *output) isMarkdown() bool {
 		return len(o.path) > 1 // an object with that name may hold Markdown
 	case "headers", "attachments":
 		return !o.file.mail
+	case chathook.Member: // Discord shows these as they are
+		return o.key != "username" && o.key != "thread_name" && !slices.Contains(o.path, "footer") && !slices.Contains(o.path, "author")
 	case "data":
 		return !o.file.push && o.file.limits != size.Inbox
 	}

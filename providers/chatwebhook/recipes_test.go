@@ -60,3 +60,20 @@ func TestRecipesFitAndMentionNobody(t *testing.T) {
 		}
 	}
 }
+
+func TestDiscordsPlainTextsGetNoBackslashes(t *testing.T) {
+	t.Parallel()
+	const members = `"username":"V","thread_name":"V","embeds":[{"author":{"name":"V"},"description":"M","footer":{"text":"V"},"title":"M"}]`
+	source := strings.NewReplacer("V", "{{.Data.v}}", "M", "{{.Data.v}}").Replace(members)
+	set, err := templates.New(templates.Config{FS: fstest.MapFS{
+		"comment/discord.tmpl": {Data: []byte(`{{define "markup"}}markdown{{end}}{{define "json"}}{"chatwebhook":{` + source + `}}{{end}}`)},
+	}})
+	require.NoError(t, err)
+	payload, err := templates.Payload("comment", "", map[string]string{"v": "J. Doe"})
+	require.NoError(t, err)
+	d := notifyq.Delivery{Channel: "DISCORD", Payload: withHook(payload, discordHook)}
+	require.NoError(t, set.Prepare(t.Context(), &d))
+	_, body := post(t, d.Payload)
+	want := strings.NewReplacer("V", "J. Doe", "M", `J\\. Doe`).Replace(members)
+	require.JSONEq(t, `{"allowed_mentions":{"parse":[]},`+want+`}`, body)
+}
