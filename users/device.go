@@ -40,7 +40,7 @@ type Device struct {
 // webhookContact returns the row of a chat's webhook. Its name depends on the user, so that users can share a webhook. It also
 // depends on the URL, so that a new webhook does not inherit a suppression.
 func (c *Client) webhookContact(id string, d Device) (contact, error) {
-	hook := strings.TrimSpace(d.WebhookURL)
+	hook := chathook.URL(chathook.Subscription(d.WebhookURL)) // as the provider reads it
 	sum := sha256.Sum256([]byte(c.tenant + "\n" + id + "\n" + hook))
 	name := "webhook-" + hex.EncodeToString(sum[:8])
 	_, rule := httpclient.Anywhere.SecureTarget(hook)

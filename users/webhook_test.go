@@ -115,6 +115,7 @@ func TestAWebhookIsADeviceWithADerivedName(t *testing.T) {
 	require.Regexp(t, `^webhook-[0-9a-f]{16}$`, devices[0].Token)
 	require.Equal(t, users.Device{Channel: chat, Token: devices[0].Token, WebhookURL: c.hook("team").WebhookURL}, devices[0])
 	require.NoError(t, c.AddDevice(ctx, "ann", devices[0]))
+	require.NoError(t, c.AddDevice(ctx, "ann", users.Device{Channel: chat, WebhookURL: " " + devices[0].WebhookURL + "\u200b\n"}))
 	c.notify(news("<!here>", "ann", "ben"))
 	c.run(0)
 	require.Equal(t, []string{"&lt;!here&gt;", "&lt;!here&gt;"}, c.texts("team"), "users can share a webhook")

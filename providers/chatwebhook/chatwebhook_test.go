@@ -134,6 +134,11 @@ func TestEachServiceGetsItsFormat(t *testing.T) {
 	const silent = `"allowed_mentions":{"parse":[]}`
 	for _, c := range []struct{ hook, payload, url, body string }{
 		{discordHook, `{"text":"Hi","slack":{"a":1}}`, discordHook + "?wait=true", `{"content":"Hi",` + silent + `}`},
+		{discordHook + "/slack/", `{"text":"Hi"}`, discordHook + "?wait=true", `{"content":"Hi",` + silent + `}`},
+		{discordHook + "/github", `{"text":"Hi"}`, discordHook + "?wait=true", `{"content":"Hi",` + silent + `}`},
+		{"https://discord.com./hook/slack", `{"text":"Hi"}`, "https://discord.com./hook?wait=true", `{"content":"Hi",` + silent + `}`},
+		{slackHook + " ", `{"text":"Hi"}`, slackHook, `{"text":"Hi"}`},
+		{"\ufeff " + slackHook + "\u200b\r\n", `{"text":"Hi"}`, slackHook, `{"text":"Hi"}`},
 		{discordHook + "/slack?thread_id=7", `{"body":"Hi"}`, discordHook + "?thread_id=7&wait=true", `{"content":"Hi",` + silent + `}`},
 		{
 			discordHook, `{"chatwebhook":{"embeds":[{"title":"Hi"}],"allowed_mentions":{"users":["1"]}}}`,

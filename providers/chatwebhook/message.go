@@ -82,8 +82,11 @@ func bodyOf(service chathook.Service, text string) object {
 
 func (m message) request(ctx context.Context, target *url.URL) (*http.Request, error) {
 	if m.service == chathook.Discord {
-		// Other programs' instructions add this suffix, with which Discord would expect Slack's format.
-		target.Path, target.RawPath = strings.TrimSuffix(target.Path, "/slack"), ""
+		// Other programs' instructions add these suffixes, with which Discord would expect another format.
+		for _, suffix := range []string{"/", "/slack", "/github"} {
+			target.Path = strings.TrimSuffix(target.Path, suffix)
+		}
+		target.RawPath = ""
 		query := target.Query()
 		query.Set("wait", "true") // otherwise Discord responds before it has saved the message
 		target.RawQuery = query.Encode()

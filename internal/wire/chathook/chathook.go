@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
@@ -27,7 +28,12 @@ func URL(subscription []byte) string {
 	if value == nil || value[0] != '"' || strictjson.Member(subscription, "keys") != nil {
 		return ""
 	}
-	return string(strictjson.Unquote(value))
+	return strings.TrimFunc(string(strictjson.Unquote(value)), isInvisible)
+}
+
+// isInvisible selects what people copy along with a URL without seeing it.
+func isInvisible(r rune) bool {
+	return unicode.IsSpace(r) || strings.ContainsRune("\u200b\u200e\u200f\u2060\ufeff", r)
 }
 
 // Service is a chat with its own format or limits.
@@ -49,7 +55,7 @@ var services = map[string]Service{
 
 // OfHost returns the service that owns a host, so that nobody else can point it at a private address.
 func OfHost(host string) Service {
-	for host = strings.ToLower(host); host != ""; _, host, _ = strings.Cut(host, ".") {
+	for host = strings.ToLower(strings.TrimSuffix(host, ".")); host != ""; _, host, _ = strings.Cut(host, ".") {
 		if service := services[host]; service != Other {
 			return service
 		}
