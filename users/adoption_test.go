@@ -51,6 +51,17 @@ func TestANoticeCanNarrowItsCategorysChannels(t *testing.T) {
 	requireInvalid(t, "Channels", err)
 }
 
+func TestExplainSaysWhyASelectedFallbackWasNotSent(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: push, Fallback: sms})
+	a.put(person("ann", "+14155550100"))
+	a.prefer("ann", push, false)
+	n := news("a", "ann")
+	n.Channels = []notifyq.Channel{sms}
+	require.Equal(t, []string{"ann"}, a.notify(n).Unreached)
+	require.Contains(t, a.outcomes("ann"), "PUSH=SKIPPED/preference")
+}
+
 func TestAnUnselectedChannelNeedsNoVariables(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email}, users.Via{Channel: sms})

@@ -341,8 +341,10 @@ func (f *fanOut) plan(a *addressee) (err error) {
 			a.channels[Inbox], err = f.planItem(a, via)
 		}
 	}
-	for _, channel := range f.category.channels() {
-		if !f.n.uses(channel) {
+	for via, channel := range f.category.channels() {
+		_, planned := a.channels[via.Fallback]
+		stoppedFallback := via.Fallback != "" && f.n.uses(via.Fallback) && !planned // only its primary has the reason
+		if !f.n.uses(channel) && !stoppedFallback {
 			a.channels[channel] = skipNotSelected
 		}
 	}
