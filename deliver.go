@@ -499,7 +499,7 @@ func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reaso
 		e.Source = store.SourceNational
 	}
 	e.MayBeOptOut = e.Undeliverable() && r.OptOut != ""
-	isMailbox := reason == SuppressionBounce || store.Covers(string(ChannelEmail), j.Channel)
+	isMailbox := reason == SuppressionBounce && strings.Contains(refused, "@") || store.Covers(string(ChannelEmail), j.Channel)
 	if core.Of(&w.cfg).KeepsRefusedMailboxes && isMailbox && e.Undeliverable() && !e.MayBeOptOut {
 		return
 	}

@@ -143,10 +143,14 @@ func TestACallForAUserWhoWasNotCopiedNamesTheRemedy(t *testing.T) {
 
 func TestOpenCanKeepRefusedMailboxesAndStillRemoveDeadDevices(t *testing.T) {
 	t.Parallel()
-	for keep, want := range map[bool][]string{false: {"ann@example.com", "ben@example.com", "phone"}, true: {"ben@example.com", "phone"}} {
+	for keep, want := range map[bool][]string{
+		false: {"ann@example.com", "ben@example.com", "phone", "tablet"},
+		true:  {"ben@example.com", "phone", "tablet"},
+	} {
 		db, ctx := dbtest.New(t), t.Context()
 		reasons := map[string]notifyq.SuppressionReason{
 			"ann@example.com": notifyq.SuppressionBounce, "ben@example.com": notifyq.SuppressionComplaint, "phone": notifyq.SuppressionInvalid,
+			"tablet": notifyq.SuppressionBounce,
 		}
 		p := notifyq.ProviderConfig{Provider: &notifyqtest.Provider{Answer: func(d notifyq.Delivery) (notifyq.Receipt, error) {
 			return notifyq.Receipt{}, notifyq.Suppress(errors.New("refused"), reasons[d.Recipient])
@@ -157,6 +161,7 @@ func TestOpenCanKeepRefusedMailboxesAndStillRemoveDeadDevices(t *testing.T) {
 		a := &app{Client: opened.Users, t: t, db: db, queue: opened.Queue}
 		a.put(person("ann", "ann@example.com"), person("ben", "ben@example.com"))
 		require.NoError(t, a.AddDevice(ctx, "ann", users.Device{Channel: "PUSH.ios", Token: "phone"}))
+		require.NoError(t, a.AddDevice(ctx, "ben", users.Device{Channel: "PUSH.ios", Token: "tablet"}))
 		a.notify(news("a", "ann", "ben"))
 		require.NoError(t, notifyqtest.RunDue(ctx, db.Pool, opened.WorkerConfig()))
 		var suppressed []string
