@@ -35,7 +35,9 @@ import (
 	"github.com/notifyq/notifyq/internal/base/lazyregexp"
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/size"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/sms"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
@@ -139,6 +141,9 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	m, err := message(d.Payload)
 	if err != nil {
 		return nil, err
+	}
+	if c.WebhookURL != "" && chathook.URL(strictjson.Member(d.Payload, "subscription")) != "" { // the operator's channel must not get it
+		return nil, payload.Invalid("subscription", "names another webhook, which needs the provider chatwebhook")
 	}
 	if c.WebhookURL != "" {
 		return vendorapi.PostJSON(ctx, c.WebhookURL, m)

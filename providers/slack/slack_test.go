@@ -185,3 +185,14 @@ func TestWebhookWarnsOfAMessageForOneUser(t *testing.T) {
 		require.Equal(t, warned, receipt.Warning != "", recipient)
 	}
 }
+
+func TestWebhookRefusesAMessageForAUsersOwnWebhook(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("it reached the operator's channel") }))
+	defer server.Close()
+	p, err := New(Config{WebhookURL: server.URL, URL: server.URL})
+	require.NoError(t, err)
+	_, err = p.Deliver(t.Context(), notifyq.Delivery{Payload: []byte(`{"text":"Hi","subscription":{"url":"https://hooks.slack.com/services/x"}}`)})
+	require.True(t, notifyq.IsPermanent(err))
+	require.ErrorContains(t, err, "chatwebhook")
+}
