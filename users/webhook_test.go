@@ -25,10 +25,9 @@ import (
 	"github.com/notifyq/notifyq/users"
 )
 
-const (
-	chat       notifyq.Channel = "CHAT"
-	hookSecret                 = "s3cret"
-)
+const chat notifyq.Channel = "CHAT"
+
+const hookSecret = "s3cret"
 
 // A chatApp sends the category "news" to a chat server, whose paths are /BEHAVIOR/SECRET.
 type chatApp struct {
