@@ -99,8 +99,8 @@ type ClientConfig struct {
 	ReportEvents bool
 
 	// RestoreEvents writes the events from which [Client.Replay] repeats opt-outs, removals, erasures and purges:
-	// TopicSuppressionChanged, TopicPreferenceChanged, TopicNoticeWithdrawn, TopicContactChanged, TopicRecipientErased and
-	// TopicTenantPurged. Set it on every client, and run a relay.
+	// TopicSuppressionChanged, TopicPreferenceChanged, TopicTimingChanged, TopicNoticeWithdrawn, TopicContactChanged,
+	// TopicRecipientErased and TopicTenantPurged. Set it on every client, and run a relay.
 	RestoreEvents bool
 	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
 	TenantWebhooks *TenantWebhooks

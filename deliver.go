@@ -102,7 +102,7 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 
 // applyTarget copies the hook's result to r, and returns the name of an invalid field or "".
 func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
-	r.TimeZone = t.TimeZone
+	r.TimeZone, r.QuietHours = t.TimeZone, *core.Of(t)
 	if t.TimeZone != r.Job.TimeZone && t.TimeZone != "" && timing.Zone(t.TimeZone) == nil {
 		r.TimeZone, r.InvalidZone = r.Job.TimeZone, true
 	}
@@ -156,6 +156,7 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: w.linkAddress, DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
 	w.hooks.Categories, w.hooks.Canonical = categories, address.Canonical
+	fallbacks := fallback.Check{Store: w.store, Pool: pool, Suppressions: suppressions, Channels: channelNames(cfg.Channels)}
 	checks := presend.Checks{
 		category.ExpiryCheck{Categories: categories},
 		w.reportCheck(pool),
@@ -164,10 +165,11 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		w.hooks,
 		suppressions,
 		sender.Check{Store: w.store, Pool: cfg.AdmitPool},
+		fallback.QuietCheck{Check: fallbacks},
 		categories,
 		digest.Check{Store: w.store, Pool: pool, Limits: cfg.Limits, Tenants: cfg.Tenants, Category: categories, Wake: func() { w.engine.Load().Wake() }},
 		category.LinkCheck{Categories: categories},
-		fallback.Check{Store: w.store, Pool: pool, Suppressions: suppressions, Channels: channelNames(cfg.Channels)},
+		fallbacks,
 	}
 	if len(w.allowed.Lists) > 0 {
 		checks, cfg.Refuses = append(checks, w.allowed), w.allowed.Refuses

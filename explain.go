@@ -81,6 +81,9 @@ const CauseChannelBudget CauseCode = "channel_budget"
 // CauseTenantPaused means that an operator paused the job's tenant; see [TenantLimits].
 const CauseTenantPaused CauseCode = "tenant_paused"
 
+// CauseUserTiming means that the job waits for the digest or the quiet hours that its user has chosen.
+const CauseUserTiming CauseCode = "user_timing"
+
 // Causes for the items of a digest.
 const (
 	CauseDigestWindow CauseCode = "digest_window" // the item is waiting for its window to end

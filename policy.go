@@ -136,12 +136,10 @@ func (p *Policy) rules() (category.Rules, error) {
 	return r, nil
 }
 
-const minutesPerDay = 24 * 60
-
 func (q QuietHours) period(field string) (category.Period, error) {
-	p := category.Period{From: minuteOfDay(q.From), Until: minuteOfDay(q.Until), Days: q.Days, Channel: string(q.Channel)}
+	p := category.Period{From: category.MinuteOfDay(q.From), Until: category.MinuteOfDay(q.Until), Days: q.Days, Channel: string(q.Channel)}
 	switch {
-	case p.From < 0 || p.From == minutesPerDay:
+	case p.From < 0 || p.From == category.MinutesPerDay:
 		return p, invalid(field+"From", `must be a time from "00:00" to "23:59"`)
 	case p.Until < 0:
 		return p, invalid(field+"Until", `must be a time from "00:00" to "24:00"`)
@@ -155,21 +153,6 @@ func (q QuietHours) period(field string) (category.Period, error) {
 	return p, nil
 }
 
-// minuteOfDay returns -1 unless text is a time of day in whole minutes.
-func minuteOfDay(text string) int {
-	if text == "24:00" || text == "24:00:00" {
-		return minutesPerDay
-	}
-	for _, layout := range []string{"15:04", "15:04:00"} {
-		if t, err := time.Parse(layout, text); err == nil {
-			return t.Hour()*60 + t.Minute()
-		}
-	}
-	return -1
-}
-
-func timeOfDay(minute int) string { return fmt.Sprintf("%02d:%02d", minute/60, minute%60) }
-
 func policyFromRules(r *category.Rules) Policy {
 	p := Policy{Essential: r.Essential, Unsubscribe: r.Unsubscribe, TimeZone: r.TimeZone}
 	p.FallbackOnUndelivered = time.Duration(r.FallbackOnUndeliveredSeconds) * time.Second
@@ -178,7 +161,7 @@ func policyFromRules(r *category.Rules) Policy {
 		p.Limits = append(p.Limits, CategoryLimit{Max: l.Max, Window: l.Window, Channel: Channel(l.Channel), Drop: l.Drop})
 	}
 	for _, q := range r.QuietHours {
-		p.QuietHours = append(p.QuietHours, QuietHours{From: timeOfDay(q.From), Until: timeOfDay(q.Until), Days: slices.Clone(q.Days), Channel: Channel(q.Channel)})
+		p.QuietHours = append(p.QuietHours, QuietHours{From: category.TimeOfDay(q.From), Until: category.TimeOfDay(q.Until), Days: slices.Clone(q.Days), Channel: Channel(q.Channel)})
 	}
 	return p
 }

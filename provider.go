@@ -364,7 +364,7 @@ func (e *skipError) Error() string { return "skipped: " + e.reason }
 // UnsubscribeURL and Unreachable. A target that it leaves unchanged is sent as it was scheduled. An
 // unknown TimeZone is logged and ignored. After any other invalid value, the job waits.
 //
-// A digest is a target in place of its items. An item is one if its category has quiet hours, for its TimeZone. If a user's
+// A digest is a target in place of its items. An item is one if its category has or offers quiet hours. If a user's
 // items have several addresses, one item of each address is a target, and all items there move to its Recipient.
 // Before a fallback starts, its primary is a target once more, and only its Unreachable is used.
 type Target struct {
@@ -397,6 +397,8 @@ type Target struct {
 	// digits, underscores, dots or hyphens. The job's fallback starts after [UnreachableNoContact] and
 	// [UnreachableAddressChanged]. Any other code cancels it too.
 	Unreachable string
+
+	usersQuietHours
 }
 
 // Codes for [Target].Unreachable. An application may also use its own.

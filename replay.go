@@ -30,6 +30,8 @@ const (
 	// TopicPreferenceChanged is written when a stored user's preference is set or reset. Of the preferences that Put imports, only
 	// opt-outs have one.
 	TopicPreferenceChanged = "preference.changed"
+	// TopicTimingChanged is written when a stored user's frequency or quiet hours change. A replay counts it as a preference.
+	TopicTimingChanged = "timing.changed"
 	// TopicRecipientErased is written when an address or a user is erased. A stored user has several events.
 	TopicRecipientErased = "recipient.erased"
 	// TopicTenantPurged is written when a purge starts.
@@ -520,18 +522,18 @@ func (names hashedNames) erased(e *journal.Event, hashes ...string) string {
 }
 
 func (r *replay) preferences(ctx context.Context) error {
-	events := r.ofType(journal.PreferenceChanged)
+	events := r.ofType(journal.PreferenceChanged, journal.TimingChanged)
 	names, err := r.findNames(ctx, events, false)
 	if err != nil {
 		return err
 	}
-	subject := func(e *journal.Event) [3]string {
+	subject := func(e *journal.Event) [4]string {
 		if e.WholeCategory {
-			return [3]string{e.ProfileHash, e.Category}
+			return [4]string{e.Type, e.ProfileHash, e.Category}
 		}
-		return [3]string{e.ProfileHash, e.Category, e.Channel}
+		return [4]string{e.Type, e.ProfileHash, e.Category, e.Channel}
 	}
-	latest, erased := map[[3]string]*journal.Event{}, map[string]bool{}
+	latest, erased := map[[4]string]*journal.Event{}, map[string]bool{}
 	for _, e := range events {
 		latest[subject(e)] = e
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -145,6 +146,7 @@ func (cfg *WorkerConfig) applyUserDefaults() {
 type (
 	clientInternals = core.Hidden[core.Client[Policy]]
 	clientStages    = core.Hidden[core.ClientStages[Notification]]
+	usersQuietHours = core.Hidden[presend.QuietHours]
 	workerStages    = core.Hidden[core.WorkerStages[Client, Target, Delivery]]
 )
 

@@ -437,6 +437,9 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 	if w.cfg.resolves() {
 		cfg.Resolve = w.hooks.Resolve
 	}
+	if users := core.Of(&w.cfg).Users; users != nil {
+		w.hooks.OffersQuietHours = users.OffersQuietHours
+	}
 	w.hooks.Hooks = cfg.Hooks()
 	cfg.Recorded = func() { w.eventsWritten(notifyRelays) }
 	for channel, p := range w.cfg.Providers {

@@ -31,6 +31,7 @@ var waitLabels = map[notifyq.CauseCode]string{
 	notifyq.CauseRateLimited:   "Recipient rate limit reached",
 	notifyq.CauseCategoryLimit: "Category limit reached",
 	notifyq.CauseQuietHours:    "Quiet hours",
+	notifyq.CauseUserTiming:    "The user's choice of time",
 
 	notifyq.CausePolicyUnusable: "Category policy cannot be applied",
 	notifyq.CauseNoPolicy:       "Rules could not be read",

@@ -417,6 +417,7 @@ func (a *apiHandler) documentWebhooks() {
 		notifyq.TopicSuppressionChanged: "An opt-out or a manual suppression was added or removed", notifyq.TopicTenantPurged: "A purge started",
 		notifyq.TopicPreferenceChanged: "A stored user's preference changed", notifyq.TopicRecipientErased: "An address or a user was erased",
 		notifyq.TopicNoticeWithdrawn: "Notices were retracted, or their scheduled inbox items were removed",
+		notifyq.TopicTimingChanged:   "A stored user's frequency or quiet hours changed",
 		notifyq.TopicContactChanged:  "A stored user's device or address was added or removed",
 	} {
 		add(topic, summary, a.schemaOf(reflect.TypeFor[api.RestoreWebhook]()))

@@ -28,6 +28,8 @@ const (
 type Category struct {
 	// Title is shown on the preference page. It has at most 255 bytes, and defaults to the name.
 	Title string
+	// Description is shown below the title. It has at most 500 bytes.
+	Description string `json:",omitzero"`
 	// Via has 1 to 8 channels.
 	Via []Via
 }
@@ -52,7 +54,14 @@ type Via struct {
 	// Expire removes an [Inbox] item at Notice.ExpiresAt, or else after the ExpireAfter that the category's policy has when the
 	// notice is stored. It applies only to new notices.
 	Expire bool `json:",omitzero"`
+	// OfferDigestAt lets each user choose a daily or weekly digest; see [Timing]. It is the digest's time on the user's clock,
+	// such as "08:00" or "Friday 17:00". The day is that of a weekly digest, and defaults to Monday.
+	OfferDigestAt string `json:",omitzero"`
+	// OfferQuietHours makes the channel and its fallback wait during each user's own quiet hours; see [Timing].
+	OfferQuietHours bool `json:",omitzero"`
 }
+
+func (v Via) offersTiming() bool { return v.OfferDigestAt != "" || v.OfferQuietHours }
 
 // covers reports whether channel is general or one of its subchannels.
 func covers(general, channel notifyq.Channel) bool {
@@ -71,6 +80,11 @@ func (cat *Category) via(channel notifyq.Channel) *Via {
 	return &cat.Via[i]
 }
 
+func (cat *Category) offersQuietHours(channel notifyq.Channel) bool {
+	via := cat.via(channel)
+	return via != nil && via.OfferQuietHours
+}
+
 // channelNames returns the channels and fallbacks of all entries.
 func (cat *Category) channelNames() (all []notifyq.Channel) {
 	for _, channel := range cat.channels() {
@@ -80,7 +94,7 @@ func (cat *Category) channelNames() (all []notifyq.Channel) {
 }
 
 func (c *Client) checkCategory(name string, cat *Category) error {
-	if err := cmp.Or(checkCategoryName("Name", name), checkText("Title", cat.Title, 255)); err != nil {
+	if err := cmp.Or(checkCategoryName("Name", name), checkText("Title", cat.Title, 255), checkText("Description", cat.Description, 500)); err != nil {
 		return err
 	}
 	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
@@ -107,6 +121,7 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 	if v.Fallback != "" {
 		err = cmp.Or(err, checkChannel(field+"Fallback", string(v.Fallback)))
 	}
+	_, validTime := parseDigestTime(v.OfferDigestAt)
 	switch {
 	case err != nil:
 		return err
@@ -122,6 +137,10 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 		return invalid(field+"Digest", "must be from 1 second to 90 days")
 	case v.Digest != 0 && v.Fallback != "":
 		return invalid(field+"Fallback", "cannot be combined with Digest")
+	case v.OfferDigestAt != "" && !validTime:
+		return invalid(field+"OfferDigestAt", `must be a time such as "08:00" or "Friday 17:00"`)
+	case v.OfferDigestAt != "" && v.Fallback != "":
+		return invalid(field+"Fallback", "cannot be combined with OfferDigestAt")
 	case v.FallbackAfter != 0 && v.Fallback == "":
 		return invalid(field+"FallbackAfter", "requires a Fallback")
 	case v.FallbackAfter < 0 || v.FallbackAfter > notifyq.Horizon:
@@ -150,7 +169,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	err := c.write(ctx, "set category", func(q store.Querier) error {
 		all, err := c.lockCategories(ctx, q)
 		removed = loss.Of(all[name], cat, loss.Removed)
-		if old := all[name]; err != nil || old.Title == cat.Title && slices.Equal(old.Via, cat.Via) {
+		if old := all[name]; err != nil || old.Title == cat.Title && old.Description == cat.Description && slices.Equal(old.Via, cat.Via) {
 			return err
 		}
 		return c.storeCategory(ctx, q, all, name, cat, store.By{Actor: core.ActorOf(ctx)})

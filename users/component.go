@@ -60,6 +60,7 @@ type componentView struct {
 	Dir    string            `json:"dir"`
 	Words  map[string]string `json:"words"`
 	Groups []viewGroup       `json:"groups,omitempty"`
+	Timing *viewTiming       `json:"timing,omitempty"`
 }
 
 func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s session) error {
@@ -74,11 +75,17 @@ func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s sessio
 	}
 	catalogue, defaultLocale := h.catalogue()
 	words, texts := catalogue.Inbox(lang, s.locale, r.Header.Get("Accept-Language"), defaultLocale)
-	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (_ componentView, err error) {
-		var list []Preference
-		if query.Has("preferences") {
-			list, err = s.c.Preferences(ctx, s.id)
+	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (componentView, error) {
+		v := componentView{Lang: words.Lang, Dir: words.Dir, Words: texts}
+		if !query.Has("preferences") {
+			return v, nil
 		}
-		return componentView{words.Lang, words.Dir, texts, viewGroups(words, list)}, err
+		list, err := s.c.Preferences(ctx, s.id)
+		if err != nil {
+			return v, err
+		}
+		offered, err := s.c.timing(ctx, s.id)
+		v.Groups, v.Timing = viewGroups(words, list, &offered), timingView(words, list, &offered)
+		return v, err
 	})
 }

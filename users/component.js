@@ -4,6 +4,7 @@ const PAGE_ITEMS = 20, MAX_PAGE_ITEMS = 100;
 const REQUEST_MS = 35_000; // the server allows 30 s for marking all items
 const STREAM_SILENCE_MS = 50_000; // the server writes every 20 s
 const HEARTBEAT_MS = 1000, TAKEOVER_MS = 3000;
+const TYPING_MS = 2000;
 
 const sheet = new CSSStyleSheet(); // a Content-Security-Policy would block a style element
 sheet.replaceSync(`/* component.css */`);
@@ -411,9 +412,10 @@ class View {
 	}
 
 	async loadPreferences(task) {
-		const {groups = []} = await this.session.call(`${this.path}&preferences=true`);
+		const {groups = [], timing} = await this.session.call(`${this.path}&preferences=true`);
 		if (task !== this.reload) return; // the user has made another change
-		reconcile(this.list, groups, group => group.boxes[0].value, group => this.group(group));
+		reconcile(this.list, timing ? [...groups, timing] : groups, entry => entry.boxes?.[0].value ?? entry.title,
+			entry => entry.boxes ? this.group(entry) : this.timing(entry));
 		this.list.ariaBusy = false;
 		this.empty.hidden = groups.length > 0;
 	}
@@ -424,23 +426,74 @@ class View {
 		return element('li', {part: 'category', update}, element('h3', {}, title), text && element('small', {}, text), boxes);
 	}
 
-	preference({value, label}) {
+	// undo runs if the change fails, because the reload that follows may fail too.
+	save(path, change, undo) {
+		this.clearError();
+		this.enqueue(() => this.session.call(path, 'PATCH', change).catch(error => {
+			undo();
+			this.fail(error, true);
+		}));
+		this.load();
+	}
+
+	preference({value, label, frequency}) {
 		const [category, channel] = value.split(' '), note = element('small');
 		const input = element('input', {part: 'switch', type: 'checkbox', role: 'switch', value});
 		input.onchange = () => {
 			const enabled = input.checked;
-			this.clearError();
-			this.enqueue(() => this.session.call('preferences', 'PATCH', {preferences: [{category, channel, enabled}]}).catch(error => {
-				input.checked = !enabled;
-				this.fail(error, true);
-			}));
-			this.load();
+			this.save('preferences', {preferences: [{category, channel, enabled}]}, () => input.checked = !enabled);
 		};
+		const often = frequency && this.frequency(category, channel, frequency);
 		const update = box => {
 			Object.assign(input, {checked: box.on, disabled: box.fixed});
 			Object.assign(note, {textContent: box.note, className: box.blocked ? 'blocked' : ''});
+			often?.update(box);
 		};
-		return element('label', {update}, element('span', {}, label, note), input);
+		return element('div', {update}, element('label', {}, element('span', {}, label, note), input), often);
+	}
+
+	frequency(category, channel, {label, options}) {
+		let stored;
+		const select = element('select', {part: 'field', ariaLabel: label}, ...options.map(option => element('option', {value: option.value}, option.label)));
+		select.onchange = () => this.save('timing', {frequencies: [{category, channel, frequency: select.value}]}, () => select.value = stored);
+		select.update = box => Object.assign(select, {value: stored = box.frequency?.value, hidden: !box.on || !box.frequency});
+		return select;
+	}
+
+	timing({title, text, switch: label, fromLabel, untilLabel, invalid, zone}) {
+		if (!title) return element('li', {part: 'category', update() {}}, element('small', {}, zone));
+		let stored, typing;
+		const input = element('input', {part: 'switch', type: 'checkbox', role: 'switch', name: 'quiet'});
+		const [from, until] = ['from', 'until'].map(name => element('input', {part: 'field', type: 'time', name}));
+		const times = element('div', {className: 'times'}, element('label', {}, fromLabel, from), element('label', {}, untilLabel, until));
+		const note = element('small', {className: 'blocked', role: 'alert'});
+		const show = () => {
+			input.checked = stored.on;
+			times.hidden = !stored.on;
+			if (typing || note.textContent) return;
+			from.value = stored.from;
+			until.value = stored.until;
+		};
+		const save = () => {
+			clearTimeout(typing);
+			typing = null;
+			const valid = !input.checked || from.value && until.value && from.value !== until.value;
+			note.textContent = valid ? '' : invalid;
+			if (valid) this.save('timing', {quietHours: input.checked ? {from: from.value, until: until.value} : {}}, show);
+		};
+		input.onchange = save;
+		// A time changes with each digit, and a half-typed one could release the jobs that wait.
+		times.oninput = () => {
+			clearTimeout(typing);
+			typing = setTimeout(save, TYPING_MS);
+		};
+		times.addEventListener('focusout', event => typing && !times.contains(event.relatedTarget) && save());
+		const update = timing => {
+			stored = timing;
+			show();
+		};
+		return element('li', {part: 'category', update}, element('h3', {}, title), element('small', {}, text),
+			element('label', {}, label, input), times, note, element('small', {className: 'zone'}, zone));
 	}
 }
 

@@ -78,7 +78,7 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 	}
 
 	cat := declaring[Category]{subject: fmt.Sprintf("category %q", name), history: history["set_category"]}
-	cat.next = Category{Title: d.Title, Via: d.Via}
+	cat.next = d.category()
 	cat.old, cat.exists = stored[name]
 	if cat.supersedes() {
 		if err := c.storeCategory(ctx, q, stored, name, cat.next, cat.by()); err != nil {

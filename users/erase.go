@@ -22,6 +22,8 @@ with removed as (
      where c.tenant = $1 and c.ref = $2::uuid and c.removed_at is null
 ), forgotten as (
     delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid
+), untimed as (
+    delete from @user_timings t where t.tenant = $1 and t.ref = $2::uuid
 )
 update @users u set erasing = true, name = '', locale = '', time_zone = '', secret = decode($3::text, 'hex') where u.ref = $2::uuid`
 
@@ -46,7 +48,7 @@ with contacts as (
 delete from @users u where u.ref = $2::uuid`
 )
 
-// Erase removes a user with their contacts, preferences and inbox, and revokes their tokens and links. It erases the user's jobs
+// Erase removes a user with their contacts, preferences, timing and inbox, and revokes their tokens and links. It erases the user's jobs
 // as [notifyq.Client.Erase] does. It then erases each current and past address, which covers jobs without a user, unless
 // another user has that address or a job to it. Each of these steps is recorded in the audit log. The user's opt-outs remain as
 // hashes in the suppression list. Erased.Warning names other people's jobs that still have an address, for example as cc.

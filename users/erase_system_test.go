@@ -218,7 +218,7 @@ func TestSystemPurgeDeletesATenantsUsers(t *testing.T) {
 	require.Eventually(t, func() bool { return a.count("user_notices") == 1 }, patience, 10*time.Millisecond)
 	stop()
 	require.NoError(t, <-done)
-	for _, table := range []string{"users", "user_contacts", "user_preferences", "user_notices"} {
+	for _, table := range []string{"users", "user_contacts", "user_preferences", "user_timings", "user_notices"} {
 		require.Zero(t, a.count(table+" where tenant <> 'kept'"), table)
 		require.NotZero(t, a.count(table), table)
 	}

@@ -32,6 +32,7 @@ type ExplainParams = person.ExplainParams
 //
 //	User        UserSummary
 //	Preferences []Choice       // one for each channel of each category
+//	QuietHours  string         // the user's own, such as "22:00 to 07:00"
 //	Blocks      []Block
 //	Notices     []NoticeRecord // newest first
 //	NextCursor  string         // selects older notices; empty on the last page
@@ -46,6 +47,7 @@ type Profile = person.Profile
 //	ChangedAt     time.Time
 //	WholeChannel  bool            // the choice was made for all categories of the channel
 //	WholeCategory bool            // the choice was made for all channels of the category
+//	Frequency     string          // daily or weekly, if the user has chosen a digest
 type Choice = person.Choice
 
 // Block is an entry of the suppression list for one of the user's contacts.
@@ -181,12 +183,19 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 	return found[0], nil
 }
 
-// readConsent sets the preferences of p.User, and the blocks of the contacts that it lists.
+// readConsent sets the preferences and timing of p.User, and the blocks of the contacts that it lists.
 func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) error {
 	ref := *person.Ref(&p.User)
 	list, contacts, err := c.listPreferences(ctx, q, ref, subject{})
 	if err != nil {
 		return err
+	}
+	timing, err := c.readTiming(ctx, q, ref)
+	if err != nil {
+		return err
+	}
+	if quiet := timing.QuietHours; quiet != nil && quiet.From != "" {
+		p.QuietHours = quiet.From + " to " + quiet.Until
 	}
 	chosen, err := c.loadChoices(ctx, q, ref)
 	p.Preferences, p.Blocks = make([]Choice, len(list)), []Block{}
@@ -195,6 +204,9 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 		p.Preferences[i].Category = list[i].Category
 		p.Preferences[i].Channel = list[i].Channel
 		p.Preferences[i].Enabled = list[i].Enabled
+		if ch := timing.find(list[i].subject()); ch != nil && ch.Frequency != Immediately {
+			p.Preferences[i].Frequency = string(ch.Frequency)
+		}
 	}
 	for _, k := range contacts {
 		listed := slices.ContainsFunc(p.User.Contacts, func(own Contact) bool { return own.Channel == k.channel && own.Address == k.address })

@@ -21,7 +21,7 @@ import (
 )
 
 // Export writes everything that is stored about a user as one JSON object, for example for a request under the GDPR. It has the
-// current and past contacts, preferences, blocks, notices, inbox items, and jobs with their payloads, attempts and reports.
+// current and past contacts, preferences, timing, blocks, notices, inbox items, and jobs with their payloads, attempts and reports.
 // Jobs that name only one of the user's addresses are included, unless another user has or had that address, or the job is
 // newer than its removal. Sensitive payloads and the user's secret are never included.
 //
@@ -90,7 +90,11 @@ func (e *export) writeUser(ctx context.Context) error {
 	ref := *person.Ref(&e.User)
 	stored := []Choice{}
 	shared := []string{}
-	err := c.read(ctx, "export user", func(q store.Querier) error {
+	var timing chosenTiming
+	err := c.read(ctx, "export user", func(q store.Querier) (err error) {
+		if timing, err = c.loadTiming(ctx, q, ref); err != nil {
+			return err
+		}
 		chosen, err := c.loadChoices(ctx, q, ref)
 		for _, ch := range chosen[ref] {
 			if !ch.reset {
@@ -120,9 +124,10 @@ func (e *export) writeUser(ctx context.Context) error {
 		User        UserSummary `json:"user"`
 		Preferences []Choice    `json:"preferences"`
 		Choices     []Choice    `json:"choices"`
+		Timing      Timing      `json:"timing"`
 		Blocks      []Block     `json:"blocks"`
 		Shared      []string    `json:"sharedAddresses"`
-	}{e.User, e.Preferences, stored, e.Blocks, shared})
+	}{e.User, e.Preferences, stored, timing.stored(), e.Blocks, shared})
 	e.start(strings.TrimSuffix(string(head), "}"))
 	return err
 }

@@ -49,6 +49,7 @@ type fanOut struct {
 	raced      bool         // see errRaced
 	inboxCap   int64
 	payloads   payloads
+	digests    chosenDigests
 
 	expireAfter time.Duration // see loadExpiry
 
@@ -113,6 +114,9 @@ func (f *fanOut) expand(ctx context.Context) error {
 		return err
 	}
 	if err := f.loadChoices(ctx); err != nil {
+		return err
+	}
+	if err := f.loadFrequencies(ctx); err != nil {
 		return err
 	}
 	if err := f.loadExpiry(ctx); err != nil {

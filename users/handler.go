@@ -61,6 +61,7 @@ func (cfg *Config) checkHandler() (err error) {
 //	POST      /me/inbox/mark   mark items
 //	GET       /me/stream       the inbox's counts, as server-sent events
 //	GET,PATCH /me/preferences
+//	GET,PATCH /me/timing
 //	GET,POST  /me/page/{link}  the preference page and one-click unsubscribe (RFC 8058)
 //
 // The script is public. The page's link is its only credential, and the other routes take a [Client.Token] as a bearer token.
@@ -96,7 +97,9 @@ func (c *Client) Handler() http.Handler {
 	})
 	mux.Handle("GET /me/preferences", h.withToken(h.preferences))
 	mux.Handle("PATCH /me/preferences", h.withToken(h.setPreferences))
-	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/inbox/view", "/me/stream", "/me/preferences"} {
+	mux.Handle("GET /me/timing", h.withToken(h.timing))
+	mux.Handle("PATCH /me/timing", h.withToken(h.setTiming))
+	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/inbox/view", "/me/stream", "/me/preferences", "/me/timing"} {
 		mux.HandleFunc("OPTIONS "+path, h.preflight)
 	}
 	mux.HandleFunc("GET /me/page/{link}", h.page)
@@ -449,7 +452,7 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s sessi
 		if err != nil {
 			return preferenceList{}, err
 		}
-		list, err := s.c.setPreferences(ctx, s.id, fromToken, subject{}, changes)
+		list, err := s.c.setPreferences(ctx, s.id, fromToken, subject{}, changes, Timing{})
 		return preferenceList{list}, err
 	})
 }
@@ -469,6 +472,7 @@ func decodeChanges(body []byte) ([]Preference, error) {
 			{name: "enabled", into: &enabled, rule: "must be true or false"},
 			// A client may send back an entry of the response.
 			{name: "title"},
+			{name: "description"},
 			{name: "essential"},
 			{name: "fallbackFor"},
 			{name: "blocked"},
@@ -481,4 +485,47 @@ func decodeChanges(body []byte) ([]Preference, error) {
 		changes[i].Enabled = *enabled
 	}
 	return changes, nil
+}
+
+func (h *handler) timing(w http.ResponseWriter, r *http.Request, s session) error {
+	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (Timing, error) { return s.c.Timing(ctx, s.id) })
+}
+
+func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, s session) error {
+	body, err := s.readJSON(w, r)
+	if err != nil {
+		return err
+	}
+	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (Timing, error) {
+		change, err := decodeTiming(body)
+		if err != nil {
+			return Timing{}, err
+		}
+		return s.c.SetTiming(ctx, s.id, change)
+	})
+}
+
+func decodeTiming(body []byte) (change Timing, err error) {
+	var objects []json.RawMessage
+	var quiet *json.RawMessage
+	err = decodeBody(body, member{name: "frequencies", into: &objects, rule: "must be an array", most: maxFrequencies},
+		member{name: "quietHours", into: &quiet, rule: "must be an object"})
+	change.Frequencies = make([]FrequencyChoice, len(objects))
+	for i := 0; i < len(objects) && err == nil; i++ {
+		ch := &change.Frequencies[i]
+		err = decodeObject(fmt.Sprintf("frequencies[%d].", i), objects[i], []member{
+			{name: "category", into: &ch.Category, rule: "must be a string"},
+			{name: "channel", into: &ch.Channel, rule: "must be a string"},
+			{name: "frequency", into: &ch.Frequency, rule: "must be a string"},
+			{name: "digestAt"},
+		})
+	}
+	if err != nil || quiet == nil {
+		return change, err
+	}
+	change.QuietHours = &QuietHours{}
+	return change, decodeObject("quietHours.", *quiet, []member{
+		{name: "from", into: &change.QuietHours.From, rule: "must be a string"},
+		{name: "until", into: &change.QuietHours.Until, rule: "must be a string"},
+	})
 }

@@ -21,6 +21,7 @@ type plannedJob struct {
 	to      *addressee
 	via     *Via
 	contact *contact
+	window  time.Duration // until the digest that the user has chosen, or zero
 	// A job with a fallback is stored first, for contacts[0] and fallbacks[0]. The other devices' jobs then join its set.
 	contacts, fallbacks []*contact
 	set                 *fallbackSet
@@ -72,11 +73,13 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 		fallbacks = nil
 		a.channels[via.Fallback] = a.lacks(via.Fallback)
 	}
-	if len(contacts) > 0 {
-		a.jobs = append(a.jobs, jobsFor(a, via, contacts, fallbacks)...)
+	if len(contacts) == 0 {
+		return a.lacks(via.Channel)
 	}
-	if last := due.Add(via.Digest + via.FallbackAfter); len(contacts) > 0 && last.After(a.dueAt) {
-		a.dueAt = last
+	for _, j := range jobsFor(a, via, contacts, fallbacks) {
+		j.window = f.chosenWindow(&j, due)
+		a.jobs = append(a.jobs, j)
+		a.dueAt = latest(a.dueAt, due.Add(max(via.Digest, j.window)+via.FallbackAfter))
 	}
 	return a.lacks(via.Channel)
 }
@@ -160,7 +163,9 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 	if !a.sendAt.IsZero() {
 		n.SendAt, n.Delay = a.sendAt.Add(via.Delay), 0
 	}
-	if via.Digest > 0 && !f.n.Sensitive {
+	if j.window > 0 { // everybody's digests are due at the same hour, and must not delay other jobs
+		n.Digest, n.Priority = chosenDigest(j.window), notifyq.PriorityLow
+	} else if via.Digest > 0 && !f.n.Sensitive {
 		n.Digest = &notifyq.Digest{Key: f.n.DigestKey, Window: via.Digest}
 	}
 	if n.Payload, err = f.payloads.of(&a.User, j.contact, n.Digest); err != nil || j.fallbacks == nil {
@@ -181,6 +186,10 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, 
 	broken, ok := errors.AsType[*notifyq.InvalidError](s.Err)
 	if !ok {
 		return nil, s.Err
+	}
+	if j.window > 0 { // the user's choice must not refuse the notice
+		j.window = 0
+		return []plannedJob{j}, nil
 	}
 	field, inFallback := strings.CutPrefix(broken.Field, "Fallback.")
 	refused := j.contact

@@ -52,7 +52,8 @@ type Notice struct {
 	// Channels, unless it is nil, limits the notice to these channels of its category. A fallback is used only if it is listed
 	// too. Users' preferences still apply.
 	Channels []notifyq.Channel
-	// DigestKey separates a user's digests, such as one for each discussion. It has at most 180 bytes.
+	// DigestKey separates a user's digests, such as one for each discussion. It has at most 180 bytes. A daily or
+	// weekly digest that the user has chosen ignores it, and has the key "notifyq:timing".
 	DigestKey string
 	// Local reads the date and clock of SendAt and ExpiresAt in each user's time zone. A user without one gets them unchanged.
 	// A time that daylight saving time repeats is its first occurrence. One that it skips is an hour later on the clock.

@@ -42,13 +42,18 @@ type Setup struct {
 
 // Declaration is a [Category] with its policy and templates.
 type Declaration struct {
-	Title string
-	Via   []Via
+	Title       string
+	Description string
+	Via         []Via
 	// Policy is required, because it decides what an unsubscribe stops. Set Essential for messages such as password resets,
 	// or Unsubscribe to add a link. An empty policy does neither.
 	Policy *notifyq.Policy
 	// Templates lists the values of Notice.Template that the category uses. It defaults to the category's name.
 	Templates []string
+}
+
+func (d *Declaration) category() Category {
+	return Category{Title: d.Title, Description: d.Description, Via: d.Via}
 }
 
 // App is the result of [Open]. It is safe for concurrent use, and need not be closed.
@@ -185,7 +190,7 @@ func (a *App) configureWorker() error {
 func (a *App) works() bool { return len(a.worker.Providers) > 0 || a.worker.MaintenanceOnly }
 
 func (c *Client) checkDeclaration(name string, d Declaration) error {
-	if err := c.checkCategory(name, &Category{Title: d.Title, Via: d.Via}); err != nil {
+	if err := c.checkCategory(name, new(d.category())); err != nil {
 		return err
 	}
 	var used []notifyq.Channel
@@ -200,6 +205,9 @@ func (c *Client) checkDeclaration(name string, d Declaration) error {
 		}
 		if p := d.Policy; p != nil && p.ExpireAfter > 0 && v.Digest >= p.ExpireAfter {
 			return invalid(field+"Digest", "must be shorter than Policy.ExpireAfter, or its items expire before they are sent")
+		}
+		if d.Policy != nil && d.Policy.Essential && v.offersTiming() {
+			return invalid("Policy.Essential", "cannot be combined with OfferDigestAt or OfferQuietHours, because essential messages never wait")
 		}
 		used = slices.Concat(used, covered(v.Channel, c.channels), covered(v.Fallback, c.channels))
 	}

@@ -7,7 +7,6 @@ import (
 	"html/template"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 
@@ -29,23 +28,10 @@ type view struct {
 	Title, Text string
 	Action      string // the button for the link's category: "unsubscribe", "undo" or none
 	Groups      []viewGroup
+	Columns     []string
+	Timing      *viewTiming
 	Words       locale.Page
 	Nonce       string
-}
-
-type viewGroup struct {
-	Title string    `json:"title"`
-	Text  string    `json:"text"`
-	Boxes []viewBox `json:"boxes"`
-}
-
-type viewBox struct {
-	Value   string `json:"value"`
-	Label   string `json:"label"`
-	Note    string `json:"note"`
-	On      bool   `json:"on"`
-	Fixed   bool   `json:"fixed"`
-	Blocked bool   `json:"blocked"`
 }
 
 // page changes nothing on GET, because mail filters open links.
@@ -86,7 +72,7 @@ func (v view) write(w http.ResponseWriter, words locale.Page) {
 func (v view) size() (size int) {
 	const boxBytes, groupBytes = 256, 512
 	for _, group := range v.Groups {
-		size += groupBytes + boxBytes*len(group.Boxes)
+		size += groupBytes + len(group.Text) + boxBytes*len(group.Boxes)
 	}
 	return size
 }
@@ -135,6 +121,7 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 		return view{}, err
 	}
 	var changes []Preference
+	var timing Timing
 	action := form.Get("action")
 	status := http.StatusOK
 	source := fromLink
@@ -142,6 +129,7 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	case form == nil:
 	case action == "save":
 		changes, source = formChanges(form), fromPage
+		timing = formTiming(form)
 	case p == nil:
 		return view{}, invalid("action", "must be save")
 	case p.Essential:
@@ -149,17 +137,47 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	default: // mail clients encode the one-click body in several ways, so every other body unsubscribes
 		changes = []Preference{{Category: p.Category, Channel: p.Channel, Enabled: action == "undo"}}
 	}
-	if len(changes) > 0 {
-		if list, err = s.c.setPreferences(ctx, s.id, source, linked, changes); err != nil {
+	_, mistake := cmp.Or(timing.QuietHours, &QuietHours{}).parse()
+	if mistake == nil && (len(changes) > 0 || !timing.isEmpty()) {
+		if list, err = s.c.setPreferences(ctx, s.id, source, linked, changes, timing); err != nil {
 			return view{}, err
 		}
 	}
 	v := headline(words, findPreference(list, linked), action)
-	if action == "save" {
+	if mistake != nil {
+		v, status = view{Title: words.Text("page.unsaved.title"), Text: words.Text("quiet.invalid")}, http.StatusBadRequest
+	} else if action == "save" {
 		v = savedHeadline(words, list, changes)
 	}
-	v.status, v.Groups = status, viewGroups(words, list)
-	return v, nil
+	offered, err := s.c.timing(ctx, s.id)
+	v.status, v.Groups = status, viewGroups(words, list, &offered)
+	v.Columns, v.Timing = arrange(v.Groups), timingView(words, list, &offered)
+	return v, err
+}
+
+// formTiming is like formChanges for the timing.
+func formTiming(form url.Values) (change Timing) {
+	unchanged := map[string]bool{}
+	for _, value := range form["wasFrequency"] {
+		unchanged[value] = true
+	}
+	for _, value := range form["frequency"] {
+		if !unchanged[value] {
+			name, rest, _ := strings.Cut(value, " ")
+			channel, frequency, _ := strings.Cut(rest, " ")
+			change.Frequencies = append(change.Frequencies, FrequencyChoice{Category: name, Channel: notifyq.Channel(channel), Frequency: Frequency(frequency)})
+		}
+	}
+	entered := QuietHours{From: form.Get("from"), Until: form.Get("until")}
+	edited := entered != QuietHours{From: form.Get("wasFrom"), Until: form.Get("wasUntil")}
+	switch on, wasOn := form.Has("quiet"), form.Has("wasQuiet"); {
+	case wasOn && !on:
+		change.QuietHours = &QuietHours{}
+	case edited || on && !wasOn: // whoever enters times wants them, even without ticking the box
+		entered.From = cmp.Or(entered.From, "missing") // two empty times must not look like a removal
+		change.QuietHours = &entered
+	}
+	return change
 }
 
 // formChanges returns only the boxes that the user changed, so that a stale page does not reverse a later opt-out.
@@ -207,69 +225,6 @@ func savedHeadline(words locale.Page, list, changes []Preference) view {
 		}
 	}
 	return v
-}
-
-func viewGroups(words locale.Page, list []Preference) (groups []viewGroup) {
-	for i, p := range list {
-		if i == 0 || list[i-1].Category != p.Category {
-			groups = append(groups, viewGroup{Title: categoryTitle(words, &p)})
-		}
-		box := viewBox{Value: p.Category + " " + string(p.Channel), Label: channelLabel(words, p.Channel), On: p.Enabled, Fixed: p.Essential}
-		switch {
-		case p.Blocked != "":
-			box.Note, box.Blocked = blockedNote(words, p.Blocked), true
-		case p.Essential:
-			box.Note = words.Text("note.required")
-		case p.ChannelOff && !p.Enabled:
-			box.Note = words.Text("note.channel")
-		case p.FallbackFor != "":
-			box.Note = words.Text("note.fallback", "channel", channelLabel(words, p.FallbackFor))
-		}
-		last := &groups[len(groups)-1]
-		last.Boxes = append(last.Boxes, box)
-	}
-	if boxes := channelBoxes(words, list); boxes != nil {
-		groups = append(groups, viewGroup{Title: words.Text("page.channels.title"), Text: words.Text("page.channels.text"), Boxes: boxes})
-	}
-	return groups
-}
-
-// channelBoxes returns a box for each channel that can be turned off. A subchannel counts as its channel.
-func channelBoxes(words locale.Page, list []Preference) (boxes []viewBox) {
-	for _, p := range list {
-		family, _, _ := strings.Cut(string(p.Channel), ".")
-		whole := Preference{Channel: notifyq.Channel(cmp.Or(family, string(p.Channel)))}
-		value := AllCategories + " " + string(whole.Channel)
-		if !p.Essential && !slices.ContainsFunc(boxes, func(b viewBox) bool { return b.Value == value }) {
-			boxes = append(boxes, viewBox{Value: value, Label: channelLabel(words, whole.Channel), On: wasEnabled(list, &whole)})
-		}
-	}
-	return boxes
-}
-
-func categoryTitle(words locale.Page, p *Preference) string {
-	return cmp.Or(words.Text("category."+p.Category), p.Title)
-}
-
-// channelLabel turns TEAM_CHAT into "Team chat", unless the catalogue names the channel.
-func channelLabel(words locale.Page, channel notifyq.Channel) string {
-	name := strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(string(channel))
-	return cmp.Or(words.Text("channel."+string(channel)), strings.ToUpper(name[:1])+strings.ToLower(name[1:]))
-}
-
-func blockedNote(words locale.Page, reason notifyq.SuppressionReason) string {
-	switch reason {
-	case notifyq.SuppressionStop:
-		return words.Text("note.stop")
-	case notifyq.SuppressionComplaint:
-		return words.Text("note.complaint")
-	case notifyq.SuppressionBounce, notifyq.SuppressionInvalid:
-		return words.Text("note.bounce")
-	case notifyq.SuppressionUnsubscribe:
-		return words.Text("note.unsubscribe")
-	default:
-		return words.Text("note.blocked")
-	}
 }
 
 func errorView(words locale.Page, status int) view {

@@ -42,6 +42,8 @@ type Preference struct {
 
 	// Title is the category's title, or else its name.
 	Title string `json:"title"`
+	// Description is the category's description.
+	Description string `json:"description,omitempty"`
 	// Essential means that the category's policy is essential, so it cannot be turned off.
 	Essential bool `json:"essential"`
 	// FallbackFor is set if Channel is only the fallback of that channel. Turning off that channel also stops its fallback.
@@ -342,11 +344,11 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 	}
 	list, names := []Preference{}, slices.Sorted(maps.Keys(categories))
 	for _, name := range names {
-		title := cmp.Or(categories[name].Title, name)
+		title, description := cmp.Or(categories[name].Title, name), categories[name].Description
 		for _, v := range categories[name].Via {
-			list = append(list, Preference{Category: name, Title: title, Channel: v.Channel, Enabled: !v.OptIn})
+			list = append(list, Preference{Category: name, Title: title, Description: description, Channel: v.Channel, Enabled: !v.OptIn})
 			if v.Fallback != "" {
-				list = append(list, Preference{Category: name, Title: title, Channel: v.Fallback, Enabled: true, FallbackFor: v.Channel})
+				list = append(list, Preference{Category: name, Title: title, Description: description, Channel: v.Fallback, Enabled: true, FallbackFor: v.Channel})
 			}
 		}
 	}
@@ -427,18 +429,24 @@ func (c *Client) preferences(ctx context.Context, id string, linked subject) (li
 // [notifyq.TopicSuppressionRemoved], as an unsubscribe link does. There is no event while another user's opt-out
 // keeps the address unsubscribed.
 func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
-	return c.setPreferences(ctx, id, fromAPI, subject{}, changes)
+	return c.setPreferences(ctx, id, fromAPI, subject{}, changes, Timing{})
 }
 
-func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference) (list []Preference, err error) {
+// setPreferences also changes the timing unless that is empty, because the page saves both or neither.
+func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference, timing Timing) (list []Preference, err error) {
 	if err := c.checkID("ID", id); err != nil {
 		return nil, err
 	}
-	if len(changes) == 0 || len(changes) > maxPreferences {
+	if len(changes) == 0 && timing.isEmpty() || len(changes) > maxPreferences {
 		return nil, invalid("Preferences", fmt.Sprintf("must have 1 to %d entries", maxPreferences))
 	}
 	// An opt-out must be accepted even during a purge. The user's lock keeps it from leaving a row behind.
 	err = c.atomically(ctx, "set preferences", func(q store.Querier) error {
+		if !timing.isEmpty() { // it takes the stronger lock
+			if _, err := c.changeTiming(ctx, q, id, timing); err != nil {
+				return err
+			}
+		}
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err

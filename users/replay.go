@@ -70,6 +70,9 @@ returning true`
 // ReplayPreference implements core.Restorer.
 func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
 	c, at := d.ForTenant(e.Tenant), e.At.Format(time.RFC3339Nano)
+	if e.Type == journal.TimingChanged {
+		return c.replayTiming(ctx, id, e)
+	}
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {

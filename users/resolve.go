@@ -24,7 +24,7 @@ import (
 // unknownUser is the ErrorCode of a job whose Notification.User was never stored. Erasure cancels its user's jobs itself.
 const unknownUser = "unknown_user"
 
-// Attach makes a worker apply users' current addresses, time zones and preferences, in all tenants. It also applies
+// Attach makes a worker apply users' current addresses, time zones, preferences and quiet hours, in all tenants. It also applies
 // Via.UnlessRead and renders Config.Templates. It sets cfg.Client if that is nil.
 //
 // Call it once for a worker, before NewWorker. The application's hooks may be set before or after. Its Resolve hook runs after this
@@ -38,6 +38,7 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	h.cache.Store(new(cachedCategories))
 	h.stages = &userStages{
 		Queue: c.root, Resolve: h.resolve, SkipRead: h.skipRead, Render: h.render, NeedsPrepare: h.needsPrepare, PrepareOnly: h.prepareOnly,
+		OffersQuietHours: h.offersQuietHours,
 	}
 	attached := core.Of(cfg)
 	attached.Users = h.stages
@@ -122,6 +123,14 @@ func (h *hooks) unlessRead(name string, channel notifyq.Channel) bool {
 	category := h.cache.Load().all[name]
 	via := category.via(channel)
 	return via != nil && via.UnlessRead
+}
+
+func (h *hooks) offersQuietHours(ctx context.Context, j *store.Claimed) (bool, error) {
+	if err := h.refreshCache(ctx, h.c.pool); err != nil {
+		return false, err
+	}
+	category := h.cache.Load().all[h.declaredName(j.Category)]
+	return category.offersQuietHours(notifyq.Channel(j.Channel)), nil
 }
 
 // needsPrepare spares most jobs the Prepare hook, which costs as much as the rest of the worker.
@@ -224,8 +233,28 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 			category := categories[t.Category]
 			c.apply(t, &found[i], t.Essential || chosen[found[i].ref].allow(t.Category, category.via(t.Channel), t.Channel))
 		}
-		return nil
+		return c.applyQuietHours(ctx, q, targets, found, categories)
 	})
+}
+
+// applyQuietHours reads nothing unless a target's category offers them.
+func (c *Client) applyQuietHours(ctx context.Context, q store.Querier, targets []*notifyq.Target, found []resolution, categories map[string]Category) error {
+	var users columns
+	var offered []int
+	for i, t := range targets {
+		if category := categories[t.Category]; !t.Essential && found[i].ref != uuid.Nil && category.offersQuietHours(t.Channel) {
+			users.add(t.Tenant, found[i].ref.String())
+			offered = append(offered, i)
+		}
+	}
+	if users == nil {
+		return nil
+	}
+	timings, err := c.loadTimings(ctx, q, "", users)
+	for _, i := range offered {
+		*core.Of(targets[i]) = timings[found[i].ref].quiet
+	}
+	return err
 }
 
 // readResolutions also returns the targets' categories. Those in the cache would let a job pass in a new opt-in category.

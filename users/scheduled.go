@@ -126,9 +126,10 @@ const expireAfterSQL = `
 select coalesce((select p.expire_after_seconds from @category_policies p where p.override = true and p.tenant = $1 and p.category = $2),
                 (select p.expire_after_seconds from @category_policies p where p.override = false and p.tenant = '' and p.category = $2), 0)`
 
-// loadExpiry reads the policy's expiry, if the notice's items need it.
+// loadExpiry reads the policy's expiry, if the notice's inbox items or chosen digests need it.
 func (f *fanOut) loadExpiry(ctx context.Context) error {
-	if via := f.category.via(Inbox); via == nil || !via.Expire || !f.n.ExpiresAt.IsZero() {
+	via := f.category.via(Inbox)
+	if needed := via != nil && via.Expire || f.digests.timings != nil; !needed || !f.n.ExpiresAt.IsZero() {
 		return nil
 	}
 	var seconds int64

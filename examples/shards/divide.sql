@@ -24,6 +24,7 @@ delete from tenant_endpoints where :gone;
 delete from tenant_limits where tenant not in ('', chr(10)) and (:gone); -- keeps the defaults and the budgets
 delete from user_notices where :gone;
 delete from user_preferences where :gone;
+delete from user_timings where :gone;
 delete from user_contacts where :gone;
 delete from users where :gone;
 delete from tenant_senders where :gone;

@@ -50,6 +50,7 @@ const (
 	CauseSnoozed          CauseCode = "snoozed"
 	CauseNoPolicy         CauseCode = "policy_unavailable"
 	CauseQuietHours       CauseCode = "quiet_hours"
+	CauseUserTiming       CauseCode = "user_timing"
 	CauseCategoryLimit    CauseCode = "category_limit"
 	CausePolicyUnusable   CauseCode = "policy_unusable"
 	CauseUnresolved       CauseCode = "unresolved"
@@ -100,6 +101,7 @@ var causeTable = map[CauseCode]causeRow{
 
 	CauseFallback:       {withAdvice, describeFallback},
 	CauseQuietHours:     {withAdvice, describeQuietHours},
+	CauseUserTiming:     {withAdvice, describeUserTiming},
 	CauseCategoryLimit:  {withAdvice, describeCategoryLimit},
 	CausePolicyUnusable: {withoutAdvice, describePolicyUnusable},
 	CauseNoPolicy:       {withoutAdvice, describeNoPolicy},
@@ -325,6 +327,13 @@ func (s *jobState) untilNextAttempt(text string) Cause {
 
 func describeQuietHours(s *jobState) Cause {
 	return s.deferredByCategory("The recipient is in the quiet hours")
+}
+
+func describeUserTiming(s *jobState) Cause {
+	if s.Job.WaitsFor == "" {
+		return s.untilNextAttempt("The user has chosen a daily or weekly digest. The job waits for it until")
+	}
+	return s.untilNextAttempt("The user has chosen quiet hours. " + s.deferredUntil())
 }
 
 func describeCategoryLimit(s *jobState) Cause {

@@ -98,6 +98,7 @@ var ownCauses = map[CauseCode]causeCase{
 	CauseQuietHours: {
 		waitingFor("category news quiet 1 acme"), "The recipient is in the quiet hours of the news category. The job is deferred until {later}.", "", "",
 	},
+	CauseUserTiming: {waitingFor("category news user 1 acme"), "The user has chosen quiet hours. The job is deferred until {later}.", "", ""},
 	CauseCategoryLimit: {
 		waitingFor("category news limit 1 acme"), "The recipient has reached a limit of the news category. The job is deferred until {later}.", "", "",
 	},

@@ -256,6 +256,8 @@ func (s *jobState) notDueCode() CauseCode {
 	switch job, code := &s.Job, waitCode(s.Job.WaitsFor); {
 	case code != "":
 		return code
+	case job.DigestWindow > 0 && job.DigestKey == store.ChosenDigestKey && job.WaitsFor == "":
+		return CauseUserTiming
 	case job.DigestWindow > 0:
 		return CauseDigestWindow
 	case !s.SlotAt.IsZero(), store.DeferredPastExpiry(job.NextAttemptAt, job.ExpiresAt),
@@ -287,6 +289,8 @@ func waitCode(waitsFor string) CauseCode {
 	switch category.ParseWait(waitsFor).Reason {
 	case category.WaitQuiet:
 		return CauseQuietHours
+	case category.WaitUser:
+		return CauseUserTiming
 	case category.WaitLimit:
 		return CauseCategoryLimit
 	}

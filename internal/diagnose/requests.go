@@ -299,7 +299,7 @@ func (s *jobState) cutShort(c Cause) Cause {
 	}
 	// A fallback shares the category's quiet hours and limits, unless they are for one channel, and then lets its primary go first.
 	byCategory := c.Code == CauseQuietHours || c.Code == CauseCategoryLimit
-	if s.Job.FallbackID == uuid.Nil || !s.relatedMayBeSent() || !s.related.NextAttemptAt.Before(c.Until) {
+	if s.Job.FallbackID == uuid.Nil || !s.relatedMayBeSent() || !s.related.NextAttemptAt.Before(c.Until) || c.Code == CauseUserTiming {
 		return c
 	}
 	due, when := s.related.NextAttemptAt, "already due"

@@ -18,6 +18,8 @@ import (
 const (
 	// ReasonDigested is the reason of an item that is part of a digest.
 	ReasonDigested = "digested"
+	// ChosenDigestKey is the key of the items that wait for their user's daily or weekly digest.
+	ChosenDigestKey = "notifyq:timing"
 	// WaitsForDigest marks an item whose window has ended, but whose digest is not built yet.
 	WaitsForDigest = "digest"
 	// WaitsForRateLimit marks an item whose digest a rate limit does not allow yet. It has no booking.

@@ -113,6 +113,8 @@ func fillTables() map[string]string {
 		"senders": `insert into @tenant_senders select 'other-' || i, array['example.com'] from generate_series($1::int, $2::int, 20) i`,
 		"preferences": `insert into @user_preferences (ref, changed_at, enabled, tenant, category, channel)
 			select gen_random_uuid(), now(), true, 'other-' || i, 'news', 'EMAIL' from generate_series($1::int, $2::int, 20) i`,
+		"timings": `insert into @user_timings (ref, changed_at, tenant, category, channel, frequency)
+			select gen_random_uuid(), now(), 'other-' || i, 'news', 'EMAIL', 'daily' from generate_series($1::int, $2::int, 20) i`,
 		"endpoints": `insert into @tenant_endpoints (id, tenant, name, target, url, topics, secret)
 			select gen_random_uuid(), 'other-' || i, 'crm', '', '', '{}', '' from generate_series($1::int, $2::int, 100) i`,
 		"suppressions": `insert into @suppressions (id, address_hash, created_at, tenant, channel, category, reason)

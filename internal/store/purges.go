@@ -191,6 +191,7 @@ var purgeSteps = []purgeStep{
 	{usersStep, register(byTenantTemplate, "{table}", "users", "{name}", "id", "{part}", ""), purgeBatch},
 	{contactsStep, register(byUserTemplate, "{table}", "user_contacts", "{key}", "x.ref, x.channel, x.canonical", "{found}", "w.ref, w.channel, w.canonical"), purgeBatch},
 	{"preferences", register(byUserTemplate, "{table}", "user_preferences", "{key}", "x.ref, x.category, x.channel", "{found}", "w.ref, w.category, w.channel"), purgeBatch},
+	{"timings", register(byUserTemplate, "{table}", "user_timings", "{key}", "x.ref, x.category, x.channel", "{found}", "w.ref, w.category, w.channel"), purgeBatch},
 	{"notices", register(byUserTemplate, "{table}", "user_notices", "{key}", "x.ref, x.key", "{found}", "w.ref, w.key"), purgeBatch},
 }
 

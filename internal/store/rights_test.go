@@ -81,6 +81,7 @@ func textsOf(s *Store) map[string]string {
 	// Package users has its own statements, and tests them with the grants.
 	for table, column := range map[string]string{
 		"users": "id", "user_contacts": "channel", "user_preferences": "channel", "user_categories": "name", "user_notices": "key",
+		"user_timings": "channel",
 	} {
 		texts["add_"+table] = s.expand(`insert into @{table} ({column}) values ($1)`, "{table}", table, "{column}", column)
 		texts["change_"+table] = s.expand(`update @{table} set {column} = {column}`, "{table}", table, "{column}", column)

@@ -106,14 +106,14 @@ func (s *Store) shiftDays(b *pgx.Batch, days int32) {
 }
 
 // Advanced returns the database's time and the sum of all calls to Advance.
-func (s *Store) Advanced(ctx context.Context, pool *pgxpool.Pool) (now time.Time, total time.Duration, err error) {
+func (s *Store) Advanced(ctx context.Context, q Querier) (now time.Time, total time.Duration, err error) {
 	const usedSQL = `
 select statement_timestamp(), exists (select from pg_tables where schemaname = $1 and tablename = 'notifyqtest_advances')`
 	var used bool
 	var sum int64
-	err = pool.QueryRow(ctx, usedSQL, s.schema).Scan(&now, &used)
+	err = q.QueryRow(ctx, usedSQL, s.schema).Scan(timeScanner{&now}, &used)
 	if used {
-		err = pool.QueryRow(ctx, s.expand(sumAdvancesSQL)).Scan(&sum)
+		err = q.QueryRow(ctx, s.expand(sumAdvancesSQL)).Scan(&sum)
 	}
 	return now, fromMicros(sum), err
 }

@@ -6023,6 +6023,16 @@ with walk as materialized (
 )
 select count(*), $2::timestamptz, max(id::text)::uuid from walk;
 
+-- name: store.purgeSteps[timings]
+with walk as materialized (
+    select x.ref, x.category, x.channel from "notifyq".user_timings x where x.tenant = $1 order by x.ref, x.category, x.channel limit $4
+), gone as (
+    delete from "notifyq".user_timings x
+     where x.tenant = $1 and (x.ref, x.category, x.channel) <= (select w.ref, w.category, w.channel from walk w order by (w.ref, w.category, w.channel) desc limit 1)
+       and x.ref <= (select max(w.ref::text)::uuid from walk w)
+)
+select count(*), $2::timestamptz, $3::uuid from walk;
+
 -- name: store.purgeSteps[users]
 with walk as materialized (
     select x.id as name from "notifyq".users x where x.tenant = $1 order by x.id limit $4
@@ -9128,6 +9138,15 @@ select x.n, c.channel, c.address, c.canonical
  cross join lateral (select * from "notifyq".user_contacts c
                       where c.tenant = $1 and c.ref = x.ref::uuid and not c.device and c.removed_at is null offset 0) c;
 
+-- name: users.advanceJobsSQL
+with mine as materialized (
+    select q.id, x.due::timestamptz as due from unnest($1::text[], $2::text[], $3::text[]) x (id, waits_for, due)
+     cross join lateral (select q.id, q.status, q.waits_for, q.next_attempt_at from "notifyq".notification_queue q
+                          where q.id = x.id::uuid offset 0 for update skip locked) q
+     where q.status = 0 and coalesce(q.waits_for, '') = x.waits_for and q.next_attempt_at > x.due::timestamptz
+)
+update "notifyq".notification_queue q set next_attempt_at = mine.due, updated_at = statement_timestamp() from mine where q.id = any(array[mine.id]);
+
 -- name: users.allAddressesSQL
 select c.address from "notifyq".user_contacts c where c.tenant = $1 and c.ref = $2::uuid;
 
@@ -9458,6 +9477,9 @@ select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 -- name: users.lockForErasureSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 for update;
 
+-- name: users.lockForTimingSQL
+select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing for update;
+
 -- name: users.lockNameSQL
 select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text;
 
@@ -9761,6 +9783,8 @@ with removed as (
      where c.tenant = $1 and c.ref = $2::uuid and c.removed_at is null
 ), forgotten as (
     delete from "notifyq".user_preferences p where p.tenant = $1 and p.ref = $2::uuid
+), untimed as (
+    delete from "notifyq".user_timings t where t.tenant = $1 and t.ref = $2::uuid
 )
 update "notifyq".users u set erasing = true, name = '', locale = '', time_zone = '', secret = decode($3::text, 'hex') where u.ref = $2::uuid;
 
@@ -9775,6 +9799,16 @@ on conflict (tenant, ref, category, channel) do update
        category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
        category_off_source = coalesce(excluded.category_off_source, p.category_off_source)
 returning 1;
+
+-- name: users.storeTimingSQL
+insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_from, quiet_until)
+select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_from, '')::smallint, nullif(x.quiet_until, '')::smallint
+  from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_from, quiet_until) offset 0) x
+on conflict (tenant, ref, category, channel) do update
+   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until
+ where $3::text = '' or t.changed_at < excluded.changed_at
+returning true;
 
 -- name: users.storedUsersSQL
 select x.n, u.erasing, u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))
@@ -9815,6 +9849,20 @@ select k.channel, k.canonical, k.address, k.device, k.removed_at is not null fro
 -- name: users.tenantUsersSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id > $2 order by u.id limit $3;
 
+-- name: users.timingZonesSQL
+select x.name, coalesce(nullif(u.time_zone, ''),
+                        (select p.rules ->> 'timeZone' from "notifyq".category_policies p
+                          where p.override = any(array[false, true]) and p.tenant = any(array['', $1::text]) and p.category = x.name
+                            and (not p.override or p.tenant = $1) order by p.override desc limit 1), 'UTC')
+  from unnest($3::text[]) x (name) cross join (select u.time_zone from "notifyq".users u where u.ref = $2::uuid offset 0) u
+ where not exists (select from "notifyq".category_policies p where p.category = x.name and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true' offset 0);
+
+-- name: users.timingsSQL
+select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet_from, 0)::int, coalesce(t.quiet_until, 0)::int
+  from unnest($2::text[], $3::text[]) u (tenant, ref)
+ cross join lateral (select * from "notifyq".user_timings t where t.tenant = u.tenant and t.ref = u.ref::uuid offset 0) t
+ where $1::text = '*' or t.category in ('', $1::text);
+
 -- name: users.turnCategoryOnSQL
 update "notifyq".user_preferences p set category_off_at = null, category_off_source = null
  where p.tenant = $1 and p.ref = $2::uuid and p.category = $3
@@ -9852,3 +9900,10 @@ select u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, 
                from "notifyq".user_contacts c where c.tenant = u.tenant and c.ref = u.ref and c.removed_at is null and not (suppression_id is not null
        and exists (select from "notifyq".suppressions s where s.id = suppression_id and s.created_at > registered_at offset 0))
               order by c.registered_at desc, c.channel) from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing;
+
+-- name: users.waitingForUserSQL
+select n.id::text, lower(n.category), n.channel, coalesce(q.waits_for, ''), greatest(n.scheduled_at, statement_timestamp())
+  from (select n.* from "notifyq".notifications n where n.user_id = $2 and n.tenant = $1 and n.category is not null offset 0) n
+ cross join lateral (select q.waits_for from "notifyq".notification_queue q where q.id = n.id and q.status + 0 = 0 offset 0) q
+ where q.waits_for is null and n.digest_window_us is not null and n.digest_key = $3::text
+    or starts_with(q.waits_for, $4::text) and split_part(q.waits_for, ' ', 3) = $5::text;

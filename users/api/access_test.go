@@ -32,13 +32,15 @@ var routes = [][2]string{
 	{"POST /users/{user}/tokens", "users"},
 	{"GET /users/{user}/preferences", "users"},
 	{"PATCH /users/{user}/preferences", "users"},
+	{"GET /users/{user}/timing", "users"},
+	{"PATCH /users/{user}/timing", "users"},
 	{"GET /users/{user}/inbox", "users"},
 	{"POST /users/{user}/inbox/mark", "users"},
 	{"POST /users/{user}/erase", "operate"},
 	{"DELETE /categories/{name}", "operate"},
 }
 
-var ownRoutes = []string{"GET /me/inbox", "POST /me/inbox/mark", "GET /me/preferences", "PATCH /me/preferences"}
+var ownRoutes = []string{"GET /me/inbox", "POST /me/inbox/mark", "GET /me/preferences", "PATCH /me/preferences", "GET /me/timing", "PATCH /me/timing"}
 
 // example returns a route's operation, and its documented request for ann.
 func (s *server) example(pattern string) (op *huma.Operation, request, body string) {

@@ -9,7 +9,7 @@ import (
 func TestCategoryChangesAreAuditedWithTheirActor(t *testing.T) {
 	t.Parallel()
 	s := serve(t)
-	s.ok(root, "PUT /categories/mention", `{"via": [{"channel": "INBOX"}, {"channel": "EMAIL"}]}`) // unchanged
+	s.ok(root, "PUT /categories/mention", `{"via": [{"channel": "INBOX"}, {"channel": "EMAIL", "offerDigestAt": "08:00", "offerQuietHours": true}]}`) // unchanged
 	s.ok(root, "DELETE /categories/mention", "")
 	type entry struct{ Action, Actor, Category string }
 	log := parse[struct{ Items []entry }](t, s.ok("*:read", "GET /audit-log", ""))

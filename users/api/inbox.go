@@ -33,6 +33,18 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 		Body:      route.JSON[preferenceChanges](`{"preferences": [{"category": "mention", "channel": "EMAIL", "enabled": false}]}`),
 		Successes: route.OK[preferences]("All preferences"),
 	}, {
+		Op: operation("get-"+whose+"-timing", http.MethodGet, prefix+"/timing", "Get frequencies and quiet hours",
+			"Returns the choices that the categories offer."),
+		Serve:     s.getTiming,
+		Successes: route.OK[timing]("The timing"),
+	}, {
+		Op: operation("set-"+whose+"-timing", http.MethodPatch, prefix+"/timing", "Change frequencies and quiet hours",
+			"Stores the given choices, all or none, and keeps the others. It turns no channel on or off."),
+		Serve: s.setTiming, Batch: true,
+		Body: route.JSON[timingChange](`{"frequencies": [{"category": "mention", "channel": "EMAIL", "frequency": "daily"}], ` +
+			`"quietHours": {"from": "22:00", "until": "07:00"}}`),
+		Successes: route.OK[timing]("The whole timing"),
+	}, {
 		Op: operation("get-"+whose+"-inbox", http.MethodGet, prefix+"/inbox", "List the inbox",
 			"Returns items, newest first, and the unread and unseen counts, which stop at 100. The texts are plain text."),
 		Query: []route.Parameter{
@@ -109,6 +121,7 @@ type preferenceChange struct {
 	Channel     notifyq.Channel `json:"channel" wildcard:"*" doc:"One of the category's channels, or * for the whole category"`
 	Enabled     bool            `json:"enabled"`
 	Title       string          `json:"title,omitempty" readOnly:"true"`
+	Description string          `json:"description,omitempty" readOnly:"true"`
 	Essential   bool            `json:"essential,omitempty" readOnly:"true"`
 	FallbackFor string          `json:"fallbackFor,omitempty" readOnly:"true"`
 	Blocked     string          `json:"blocked,omitempty" readOnly:"true"`
@@ -144,6 +157,59 @@ func (s server) withPage(ctx context.Context, c *route.Call, list []users.Prefer
 	link, err := s.of(c).PreferencesURL(ctx, userID(c))
 	listed := each(list, func(p users.Preference) preference { return preference{Preference: p} })
 	return route.Reply{Body: preferences{Preferences: listed, PageURL: link}}, err
+}
+
+type timing struct {
+	_           struct{}          `additionalProperties:"true"`
+	Frequencies []frequencyChoice `json:"frequencies" nullable:"false"`
+	QuietHours  *userQuietHours   `json:"quietHours,omitempty" doc:"Absent if no category offers them"`
+}
+
+type timingChange struct {
+	Frequencies []frequencyChoice `json:"frequencies,omitempty" maxItems:"1600"`
+	QuietHours  *userQuietHours   `json:"quietHours,omitempty" doc:"An empty object removes them"`
+}
+
+type frequencyChoice struct {
+	_         struct{}        `additionalProperties:"true"` // it is also in responses
+	Category  string          `json:"category"`
+	Channel   notifyq.Channel `json:"channel"`
+	Frequency users.Frequency `json:"frequency" enum:"immediately,daily,weekly"`
+	DigestAt  string          `json:"digestAt,omitempty" readOnly:"true" doc:"The day of a weekly digest and the time of both, such as Monday 08:00"`
+}
+
+type userQuietHours struct {
+	_     struct{} `additionalProperties:"true"` // it is also in responses
+	From  string   `json:"from,omitempty" example:"22:00"`
+	Until string   `json:"until,omitempty" example:"07:00"`
+}
+
+func (s server) getTiming(ctx context.Context, c *route.Call) (route.Reply, error) {
+	return timingReply(s.of(c).Timing(ctx, userID(c)))
+}
+
+func (s server) setTiming(ctx context.Context, c *route.Call) (route.Reply, error) {
+	var body timingChange
+	if err := c.Decode(&body); err != nil {
+		return route.Reply{}, err
+	}
+	change := users.Timing{Frequencies: each(body.Frequencies, func(f frequencyChoice) users.FrequencyChoice {
+		return users.FrequencyChoice{Category: f.Category, Channel: f.Channel, Frequency: f.Frequency}
+	})}
+	if quiet := body.QuietHours; quiet != nil {
+		change.QuietHours = &users.QuietHours{From: quiet.From, Until: quiet.Until}
+	}
+	return timingReply(s.of(c).SetTiming(ctx, userID(c), change))
+}
+
+func timingReply(t users.Timing, err error) (route.Reply, error) {
+	body := timing{Frequencies: each(t.Frequencies, func(f users.FrequencyChoice) frequencyChoice {
+		return frequencyChoice{Category: f.Category, Channel: f.Channel, Frequency: f.Frequency, DigestAt: f.DigestAt}
+	})}
+	if quiet := t.QuietHours; quiet != nil {
+		body.QuietHours = &userQuietHours{From: quiet.From, Until: quiet.Until}
+	}
+	return route.Reply{Body: body}, err
 }
 
 type inboxPage struct {

@@ -174,3 +174,22 @@ func TestANoticeIsNarrowedToAUsersWebhook(t *testing.T) {
 	s.refused("acme:read", "GET /users/"+ann+"/devices", "", http.StatusForbidden, "missing_scope")
 	require.NotContains(t, s.logs.String(), "s3cret")
 }
+
+func TestTimingIsSetAndItsMistakesAreNamed(t *testing.T) {
+	t.Parallel()
+	s := serve(t)
+	const path = "/users/" + ann + "/timing"
+	s.ok(root, "PUT /categories/mention", `{"description": "When somebody names you", "via": [{"channel": "EMAIL", "offerDigestAt": "Friday 17:00", "offerQuietHours": true}]}`)
+	const want = `{"frequencies":[{"category":"mention","channel":"EMAIL","frequency":"weekly","digestAt":"Friday 17:00"}],"quietHours":{"from":"22:00","until":"07:00"}}`
+	require.JSONEq(t, want, s.ok(acme, "PATCH "+path, want))
+	for body, field := range map[string]string{
+		`{}`: "frequencies", `{"quietHours": {"form": "22:00"}}`: "quietHours", `{"quietHours": {"from": "22:00"}}`: "quietHours.until",
+		`{"frequencies": [{"category": "mention", "channel": "SMS", "frequency": "daily"}]}`: "frequencies[0].channel",
+	} {
+		require.Contains(t, s.refused(acme, "PATCH "+path, body, http.StatusBadRequest, "invalid_request").Errors[0].Field, field)
+	}
+	require.JSONEq(t, want, s.ok(acme, "GET "+path, ""))
+	listed := s.ok(acme, "GET /users/"+ann+"/preferences", "")
+	require.Contains(t, listed, "When somebody names you")
+	require.JSONEq(t, listed, s.ok(acme, "PATCH /users/"+ann+"/preferences", listed))
+}

@@ -43,7 +43,8 @@ func (s server) categoryRoutes() []route.Route {
 		Op: operation("set-category", http.MethodPut, path, "Declare or replace a category",
 			"A category lists the channels of its notices, for all tenants. Waiting jobs keep their channels and times."),
 		Scope: auth.ScopeOperate, AllTenants: true, Serve: s.setCategory,
-		Body:      route.JSON[category](`{"title": "Mentions", "via": [{"channel": "INBOX"}, {"channel": "EMAIL", "delaySeconds": 600, "unlessRead": true}]}`),
+		Body: route.JSON[category](`{"title": "Mentions", "via": [{"channel": "INBOX"}, {"channel": "EMAIL", "delaySeconds": 600, "unlessRead": true, ` +
+			`"offerDigestAt": "08:00", "offerQuietHours": true}]}`),
 		Successes: route.OK[storedCategory]("The category"),
 	}, {
 		Op:    operation("get-category", http.MethodGet, path, "Get a category", ""),
@@ -142,10 +143,11 @@ func (s server) retract(ctx context.Context, c *route.Call) (route.Reply, error)
 }
 
 type category struct {
-	Name    string `json:"name,omitempty" doc:"Must match the path"`
-	Title   string `json:"title,omitempty" maxLength:"255" doc:"Shown on the preference page. Defaults to the name"`
-	Via     []via  `json:"via" minItems:"1" maxItems:"8" nullable:"false"`
-	Warning string `json:"warning,omitempty" readOnly:"true"`
+	Name        string `json:"name,omitempty" doc:"Must match the path"`
+	Title       string `json:"title,omitempty" maxLength:"255" doc:"Shown on the preference page. Defaults to the name"`
+	Description string `json:"description,omitempty" maxLength:"500" doc:"Shown below the title"`
+	Via         []via  `json:"via" minItems:"1" maxItems:"8" nullable:"false"`
+	Warning     string `json:"warning,omitempty" readOnly:"true"`
 }
 
 type via struct {
@@ -158,13 +160,16 @@ type via struct {
 	OptIn                bool            `json:"optIn,omitempty" doc:"The channel is off until the user turns it on"`
 	UnlessRead           bool            `json:"unlessRead,omitempty" doc:"Cancels the job if the user has read the inbox item"`
 	Expire               bool            `json:"expire,omitempty" doc:"Only for INBOX. Removes the item at the notice's expiresAt, or else after the policy's expireAfterSeconds"`
+	OfferDigestAt        string          `json:"offerDigestAt,omitempty" doc:"Lets users choose a daily or weekly digest at this time on their clock, such as 08:00 or Friday 17:00. The default day is Monday"`
+	OfferQuietHours      bool            `json:"offerQuietHours,omitempty" doc:"Applies each user's own quiet hours"`
 }
 
 type storedCategory struct {
-	_     struct{}  `additionalProperties:"true"`
-	Name  string    `json:"name"`
-	Title wire.Text `json:"title"`
-	Via   []via     `json:"via" nullable:"false"`
+	_           struct{}  `additionalProperties:"true"`
+	Name        string    `json:"name"`
+	Title       wire.Text `json:"title"`
+	Description string    `json:"description,omitempty"`
+	Via         []via     `json:"via" nullable:"false"`
 }
 
 type categories struct {
@@ -181,11 +186,11 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (route.Reply, er
 	if body.Name != "" && body.Name != name {
 		return route.Reply{}, invalid("name", "must be omitted or match the request's name")
 	}
-	cat := users.Category{Title: body.Title, Via: each(body.Via, func(v via) users.Via {
+	cat := users.Category{Title: body.Title, Description: body.Description, Via: each(body.Via, func(v via) users.Via {
 		return users.Via{
 			Channel: v.Channel, Fallback: v.Fallback, FallbackAfter: v.FallbackAfterSeconds.Duration(),
 			Delay: v.DelaySeconds.Duration(), Digest: v.DigestSeconds.Duration(), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
-			Expire: v.Expire,
+			Expire: v.Expire, OfferDigestAt: v.OfferDigestAt, OfferQuietHours: v.OfferQuietHours,
 		}
 	})}
 	return route.Reply{Body: encodeCategory(name, cat)}, s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat)
@@ -216,11 +221,11 @@ func (s server) listCategories(ctx context.Context, _ *route.Call) (route.Reply,
 }
 
 func encodeCategory(name string, cat users.Category) storedCategory {
-	return storedCategory{Name: name, Title: wire.Text(cat.Title), Via: each(cat.Via, func(v users.Via) via {
+	return storedCategory{Name: name, Title: wire.Text(cat.Title), Description: cat.Description, Via: each(cat.Via, func(v users.Via) via {
 		return via{
 			Channel: v.Channel, Fallback: v.Fallback, FallbackAfterSeconds: route.InSeconds(v.FallbackAfter),
 			DelaySeconds: route.InSeconds(v.Delay), DigestSeconds: route.InSeconds(v.Digest), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
-			Expire: v.Expire,
+			Expire: v.Expire, OfferDigestAt: v.OfferDigestAt, OfferQuietHours: v.OfferQuietHours,
 		}
 	})}
 }

@@ -72,7 +72,7 @@ func serve(t *testing.T) *server {
 		Config: httpapi.Config{Client: queue, Authenticate: authenticate, Logger: log, Channels: channels, Timeout: 1 << 40}, Users: people,
 	})
 	require.NoError(t, err)
-	s.ok(root, "PUT /categories/mention", `{"via": [{"channel": "inbox"}, {"channel": "email"}]}`)
+	s.ok(root, "PUT /categories/mention", `{"via": [{"channel": "inbox"}, {"channel": "email", "offerDigestAt": "08:00", "offerQuietHours": true}]}`)
 	s.ok(acme, "PUT /users/"+ann, `{"name": "Ann", "addresses": {"EMAIL": "ann@example.com"}}`)
 	return s
 }

@@ -214,6 +214,7 @@ var waitReasons = map[string]string{
 	"no_known_worker":     "No worker for this channel",
 	"not_due":             "Not due yet",
 	"provider_left_alone": "Provider failing",
+	"user_timing":         "The user's choice of time",
 	"rate_limited":        "Recipient rate limit reached",
 	"retry":               "Waiting for a retry",
 	"tenant_quota":        "Tenant quota used",

@@ -278,7 +278,7 @@ func (s *session) printProfile(p *person.Profile) {
 
 func (s *session) userFacts(p *person.Profile) []string {
 	u := &p.User
-	facts := []string{"User", userKey{u.Tenant, u.ID}.String(), "Name", nameOf(u), "Locale", u.Locale, "Time zone", u.TimeZone}
+	facts := []string{"User", userKey{u.Tenant, u.ID}.String(), "Name", nameOf(u), "Locale", u.Locale, "Time zone", u.TimeZone, "Quiet hours", p.QuietHours}
 	for _, k := range u.Contacts {
 		if k.Dead {
 			k.Address += " (unregistered)"
@@ -294,6 +294,9 @@ func (s *session) userFacts(p *person.Profile) []string {
 			facts = append(facts, "Off", text)
 		} else if !c.ChangedAt.IsZero() {
 			facts = append(facts, "On", text)
+		}
+		if c.Frequency != "" {
+			facts = append(facts, "Digest", c.Category+" by "+string(c.Channel)+", "+c.Frequency)
 		}
 	}
 	for _, b := range p.Blocks {

@@ -92,9 +92,9 @@ func Load(files map[string]string) (c *Catalogue, problems []string) {
 	return c, problems
 }
 
-// isOwnName reports whether a key names one of the application's categories or channels.
+// isOwnName reports whether a key names or describes one of the application's categories or channels.
 func isOwnName(key string) bool {
-	return strings.HasPrefix(key, "category.") || strings.HasPrefix(key, "channel.")
+	return strings.HasPrefix(key, "category.") || strings.HasPrefix(key, "description.") || strings.HasPrefix(key, "channel.")
 }
 
 // check returns the rule that an entry breaks, or "".

@@ -5,6 +5,7 @@
 //	core.Of(client).Store             // a notifyq.Client has a [Client]
 //	core.Of(&clientConfig).Render = f // a notifyq.ClientConfig has [ClientStages]
 //	core.Of(&workerConfig).Users = s  // a notifyq.WorkerConfig has [WorkerStages]
+//	*core.Of(target) = q // a notifyq.Target has its user's quiet hours
 //
 // The root package imports this one, so its types appear here as type parameters. Its file stages.go runs the stages.
 package core
@@ -86,7 +87,7 @@ type Users struct {
 
 // Restorer replays events about stored users.
 type Restorer interface {
-	// ReplayPreference reports whether the event was newer than the user's stored choice.
+	// ReplayPreference also replays a change of timing. It reports whether the event was newer than the user's stored choice.
 	ReplayPreference(ctx context.Context, id string, e *journal.Event) (bool, error)
 	ReplayErasure(ctx context.Context, tenant, id string, by store.By) error
 	// ReplayWithdrawal reports whether it changed anything. keys has the known keys by their store.TombstoneRef.

@@ -59,6 +59,8 @@ type UserStages[Queue, Target, Delivery any] struct {
 	Resolve func(context.Context, []*Target) error
 	// SkipRead cancels a job whose inbox item was read. Render renders a job's template.
 	SkipRead, Render func(context.Context, *Delivery) error
+	// OffersQuietHours reports whether Resolve may give the job its user's quiet hours.
+	OffersQuietHours func(context.Context, *store.Claimed) (bool, error)
 	// NeedsPrepare reports whether SkipRead or Render has anything to do. It is called after Resolve, and must not block.
 	NeedsPrepare func(*store.Claimed) bool
 	// PrepareOnly is the hook that Attach sets if the application has none. It is a method value, so that it can be recognized.

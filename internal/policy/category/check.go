@@ -68,10 +68,11 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 	type kind struct {
 		tenant, category, channel, zone string
 		needsLink, hasUser              bool
+		quiet                           presend.QuietHours
 	}
 	verdicts := make(map[kind]presend.Verdict)
 	for _, j := range jobs {
-		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j), j.User != ""}
+		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j), j.User != "", usersQuietHours(j)}
 		v, known := verdicts[k]
 		found := policies[Key(j.Tenant, j.Category)]
 		for _, warning := range []string{found.warning, found.policy.skippedRules(j.Claimed)} {
@@ -80,8 +81,11 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 			}
 		}
 		p := found.policy
+		if p == nil && k.quiet != (presend.QuietHours{}) {
+			p = &Policy{}
+		}
 		if !known && p != nil && !p.Essential {
-			v, err = p.verdict(j.Claimed, now.Add(c.Advanced))
+			v, err = p.verdict(j.Claimed, k.quiet, now.Add(c.Advanced))
 			if p.Unsubscribe && k.needsLink && c.UnsubscribeURL == "" {
 				err = errNoUnsubscribeURL
 			}
@@ -113,6 +117,13 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 		j.Verdict = v
 	}
 	return c.keepOrder(ctx, now, jobs)
+}
+
+func usersQuietHours(j *presend.Job) presend.QuietHours {
+	if j.Resolved == nil {
+		return presend.QuietHours{}
+	}
+	return j.Resolved.QuietHours
 }
 
 // jitter is constant for a recipient, whose jobs therefore stay in order.
@@ -170,18 +181,18 @@ func (c *Check) policies(ctx context.Context, jobs []*presend.Job) (map[store.Po
 	return found, err
 }
 
-// verdict depends only on the job's tenant, channel and time zone, and on whether it has a user.
-func (p *Policy) verdict(j *store.Claimed, now time.Time) (v presend.Verdict, err error) {
+// verdict depends only on the job's tenant, channel and time zone, on whether it has a user, and on the user's quiet hours.
+func (p *Policy) verdict(j *store.Claimed, own presend.QuietHours, now time.Time) (v presend.Verdict, err error) {
 	periods, limits := p.rulesFor(j)
-	if len(periods) > 0 {
-		name := cmp.Or(j.TimeZone, p.TimeZone)
+	if len(periods) > 0 || own != (presend.QuietHours{}) {
+		name := cmp.Or(j.TimeZone, p.TimeZone, "UTC")
 		zone := timing.Zone(name)
 		if zone == nil {
 			return v, fmt.Errorf("unknown time zone %q: install zone data or import time/tzdata", name)
 		}
 		for _, t := range []time.Time{now, now.Add(margin)} {
-			if opening, _ := Opening(periods, j.Channel, t.In(zone)); opening.After(t) {
-				return presend.Verdict{Action: presend.Wait, Reason: p.wait(WaitQuiet, j.Tenant, j.Category), Until: opening, Delay: opening.Sub(now)}, nil
+			if opening, reason := openingWith(periods, own, j.Channel, t.In(zone)); opening.After(t) {
+				return presend.Verdict{Action: presend.Wait, Reason: p.wait(reason, j.Tenant, j.Category), Until: opening, Delay: opening.Sub(now)}, nil
 			}
 		}
 	}

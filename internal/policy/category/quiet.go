@@ -4,12 +4,33 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/notifyq/notifyq/internal/policy/presend"
 )
 
 const (
 	day  = 24 * time.Hour
 	week = 7 * day
 )
+
+// MinutesPerDay is the MinuteOfDay of "24:00".
+const MinutesPerDay = 24 * 60
+
+// MinuteOfDay returns -1 unless text is a time of day in whole minutes.
+func MinuteOfDay(text string) int {
+	if text == "24:00" || text == "24:00:00" {
+		return MinutesPerDay
+	}
+	for _, layout := range []string{"15:04", "15:04:00"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t.Hour()*60 + t.Minute()
+		}
+	}
+	return -1
+}
+
+// TimeOfDay is the inverse of MinuteOfDay.
+func TimeOfDay(minute int) string { return fmt.Sprintf("%02d:%02d", minute/60, minute%60) }
 
 // Period is a recurring range of quiet wall-clock time.
 type Period struct {
@@ -20,9 +41,12 @@ type Period struct {
 	Channel string         `json:"channel,omitempty"`
 }
 
+// Daily returns a user's quiet hours as a period, which is empty if they have none.
+func Daily(q presend.QuietHours) Period { return Period{From: q.From, Until: q.Until} }
+
 // String returns a text such as "21:00 to 08:00 on [Saturday Sunday] for SMS".
 func (p Period) String() string {
-	text := fmt.Sprintf("%02d:%02d to %02d:%02d", p.From/60, p.From%60, p.Until/60, p.Until%60)
+	text := TimeOfDay(p.From) + " to " + TimeOfDay(p.Until)
 	if len(p.Days) > 0 {
 		text += fmt.Sprint(" on ", p.Days)
 	}
@@ -74,4 +98,17 @@ func Opening(periods []Period, channel string, t time.Time) (_ time.Time, ok boo
 		t = t.Add(left)
 	}
 	return t, false
+}
+
+// openingWith is like Opening with a user's own quiet hours, and also returns whose end it is. It ignores the user's if the two
+// together never end.
+func openingWith(periods []Period, own presend.QuietHours, channel string, t time.Time) (opening time.Time, reason string) {
+	opening, _ = Opening(periods, channel, t)
+	if own == (presend.QuietHours{}) {
+		return opening, WaitQuiet
+	}
+	if both, ok := Opening(append(slices.Clip(periods), Daily(own)), channel, t); ok && both.After(opening) {
+		return both, WaitUser
+	}
+	return opening, WaitQuiet
 }

@@ -15,6 +15,7 @@ import (
 // The reasons for which a job waits.
 const (
 	WaitQuiet    = "quiet"
+	WaitUser     = "user" // the user's own quiet hours
 	WaitLimit    = "limit"
 	WaitUnusable = "unusable"
 	WaitLink     = "link"

@@ -60,7 +60,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 			pairs = append(pairs, pair{j, verdicts[j.ID]})
 		}
 	}
-	for _, step := range []func(context.Context, time.Time, []pair) error{c.applyOptOuts, c.applyLimits, c.applyDeadlines} {
+	for _, step := range []func(context.Context, time.Time, []pair) error{c.applyOptOuts, applyUsersQuietHours, c.applyLimits, c.applyDeadlines} {
 		if err := step(ctx, now, pairs); err != nil {
 			return err
 		}
@@ -114,6 +114,48 @@ func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) erro
 		}
 	}
 	return err
+}
+
+// QuietCheck makes a fallback wait for a primary that is in its user's quiet hours. It must precede the category's check, which
+// would make both due at the same time.
+type QuietCheck struct{ Check }
+
+// Applies implements presend.Check.
+func (QuietCheck) Applies(job *store.Claimed) bool {
+	return job.FallbackFor != uuid.Nil && job.User != ""
+}
+
+// Decide implements presend.Check.
+func (c QuietCheck) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
+	var ids []uuid.UUID
+	var pairs []pair
+	for _, j := range jobs {
+		if j.Resolved != nil && j.Resolved.QuietHours != (presend.QuietHours{}) {
+			ids, pairs = append(ids, j.ID), append(pairs, pair{Job: j})
+		}
+	}
+	if ids == nil {
+		return nil
+	}
+	verdicts, err := c.Store.DecideFallbacks(ctx, c.Pool, ids)
+	if err != nil {
+		return err
+	}
+	for i := range pairs {
+		pairs[i].FallbackVerdict = verdicts[pairs[i].ID]
+	}
+	return applyUsersQuietHours(ctx, now, pairs)
+}
+
+// applyUsersQuietHours gives a primary its whole time after its user's quiet hours, so that the choice causes no fallback.
+func applyUsersQuietHours(_ context.Context, _ time.Time, pairs []pair) error {
+	for _, p := range pairs {
+		waited := category.ParseWait(p.Primary.WaitsFor).Reason == category.WaitUser
+		if waited && !p.Unused && p.FallbackVerdict.Displaces && p.Primary.DueIn+p.Primary.After > 0 {
+			p.Verdict = wait(p.grace(p.Primary.DueIn))
+		}
+	}
+	return nil
 }
 
 // applyLimits defers a fallback while its primary waits for a category limit on all channels. The fallback's address would

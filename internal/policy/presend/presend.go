@@ -47,9 +47,13 @@ type Resolution struct {
 	Verdict                 Verdict
 	Recipient, RecipientKey string // set only if the job must move
 	TimeZone                string
+	QuietHours              QuietHours // the user's own, if they apply to the job
 	UnsubscribeURL          string
 	CallFailed              bool // for all of its jobs
 }
+
+// QuietHours is a daily period, in minutes after midnight. The zero value is none.
+type QuietHours struct{ From, Until int }
 
 // Verdict is what happens to a job. The zero value lets it pass.
 type Verdict struct {

@@ -64,9 +64,11 @@ type Check struct {
 	Canonical  func(channel, address string) string
 	Hooks      store.Hooks // that the worker has
 	// Hook fills in the targets' results. It may panic, exit its goroutine or ignore ctx.
-	Hook      func(ctx context.Context, targets []Target) error
-	Timeout   time.Duration
-	StartedAt time.Time
+	Hook func(ctx context.Context, targets []Target) error
+	// OffersQuietHours, unless it is nil, reports whether users' own quiet hours apply to a job's category and channel.
+	OffersQuietHours func(ctx context.Context, job *store.Claimed) (bool, error)
+	Timeout          time.Duration
+	StartedAt        time.Time
 
 	running                   [store.HighPriority + 1]atomic.Int32
 	failedAt                  atomic.Pointer[time.Time]
@@ -77,26 +79,44 @@ type Check struct {
 func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []presend.Resolution {
 	call, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
+	var needed []bool
 	policies, err := c.Categories.Policies(call, jobs)
+	if err == nil {
+		needed, err = c.needed(call, jobs, policies)
+	}
 	if err != nil {
 		if ctx.Err() == nil {
 			c.Logger.Warn("worker.gate_failed", "jobs", len(jobs), "error", store.Describe(err))
 		}
 		return slices.Repeat([]presend.Resolution{{Verdict: c.wait(ctx, store.WaitsForPolicy)}}, len(jobs))
 	}
-	results := c.resolveJobs(ctx, call, jobs, policies)
+	results := c.resolveJobs(ctx, call, jobs, policies, needed)
 	c.joinBuckets(ctx, call, jobs, policies, results)
 	return results
 }
 
+// needed reports for each job whether the hook must see it. A digest is resolved in place of its items, unless they can wait in
+// quiet hours.
+func (c *Check) needed(ctx context.Context, jobs []*store.Claimed, policies []*category.Policy) (needed []bool, err error) {
+	needed = make([]bool, len(jobs))
+	for i, j := range jobs {
+		needed[i] = j.DigestWindow == 0 || policies[i].HasQuietHours(j)
+		if !needed[i] && j.Category != "" && c.OffersQuietHours != nil {
+			if needed[i], err = c.OffersQuietHours(ctx, j); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return needed, nil
+}
+
 // resolveJobs asks the hook about the jobs themselves. call is ctx with the hook's timeout.
-func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy) []presend.Resolution {
+func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy, needed []bool) []presend.Resolution {
 	results := make([]presend.Resolution, len(jobs))
 	targets, positions := make([]Target, 0, len(jobs)), make([]int, 0, len(jobs))
 	for i, j := range jobs {
-		// The digest is resolved in place of its items. They need only the time zone, because they wait in quiet hours.
 		results[i].TimeZone = j.TimeZone
-		if j.DigestWindow == 0 || policies[i].HasQuietHours(j) {
+		if needed[i] {
 			targets, positions = append(targets, newTarget(j, policies[i])), append(positions, i)
 		}
 	}
@@ -313,9 +333,12 @@ func (c *Check) resultOf(t *Target) presend.Resolution {
 	if (t.Invalid != "" || t.InvalidZone) && logNow(&c.invalidLog) {
 		c.Logger.Error("job.resolve_invalid", "jobId", j.ID, "channel", j.Channel, "field", cmp.Or(t.Invalid, "TimeZone"))
 	}
+	if j.Sensitive || j.Priority == store.HighPriority { // a login code never waits for its user's choice
+		r.QuietHours = presend.QuietHours{}
+	}
 	switch {
 	case j.DigestWindow > 0:
-		return presend.Resolution{TimeZone: r.TimeZone}
+		return presend.Resolution{TimeZone: r.TimeZone, QuietHours: r.QuietHours}
 	case t.Invalid != "":
 		return presend.Resolution{Verdict: presend.Verdict{Action: presend.Wait, Reason: store.WaitsForResolve, Delay: invalidFor}}
 	case t.Unreachable != "":

@@ -75,6 +75,7 @@ type Profile struct {
 	_           struct{}       `additionalProperties:"true"`
 	User        UserSummary    `json:"user"`
 	Preferences []Choice       `json:"preferences" nullable:"false" doc:"One for each channel of each category"`
+	QuietHours  string         `json:"quietHours,omitempty" doc:"The user's own, such as 22:00 to 07:00"`
 	Blocks      []Block        `json:"blocks" nullable:"false"`
 	Notices     []NoticeRecord `json:"notices" nullable:"false" doc:"Newest first. Scheduled inbox items that exceed a third of the first page come last"`
 	NextCursor  string         `json:"nextCursor,omitempty" doc:"Selects older notices. Absent on the last page"`
@@ -90,6 +91,7 @@ type Choice struct {
 	ChangedAt     time.Time       `json:"changedAt,omitzero" required:"false"`
 	WholeChannel  bool            `json:"wholeChannel" doc:"The choice was made for all categories of the channel"`
 	WholeCategory bool            `json:"wholeCategory,omitempty" doc:"The choice was made for all channels of the category"`
+	Frequency     string          `json:"frequency,omitempty" doc:"daily or weekly, if the user has chosen a digest"`
 }
 
 var sources = map[string]string{

@@ -90,6 +90,9 @@ type RestoreWebhook struct {
 	Source        string     `json:"source,omitempty" doc:"Where the recipient opted out"`
 	JobCategory   string     `json:"jobCategory,omitempty" doc:"The categories of the jobs that caused the suppression"`
 	ExpiresAt     *time.Time `json:"expiresAt,omitempty"`
+	Frequency     string     `json:"frequency,omitempty"`
+	QuietFrom     string     `json:"quietFrom,omitempty" doc:"Absent if the user has removed the quiet hours"`
+	QuietUntil    string     `json:"quietUntil,omitempty"`
 	Device        bool       `json:"device,omitempty" doc:"The contact is a device"`
 	NoticeHashes  []string   `json:"noticeHashes,omitempty" doc:"Keyed hashes of up to 500 notices' keys"`
 	GroupHash     string     `json:"groupHash,omitempty" doc:"A keyed hash of the notices' group"`

@@ -34,10 +34,11 @@ import (
 	"github.com/google/uuid"
 )
 
-// Topics that a replay applies. The first six are written only for it.
+// Topics that a replay applies. The first seven are written only for it.
 const (
 	SuppressionChanged = "suppression.changed"
 	PreferenceChanged  = "preference.changed"
+	TimingChanged      = "timing.changed"
 	RecipientErased    = "recipient.erased"
 	TenantPurged       = "tenant.purged"
 	NoticeWithdrawn    = "notice.withdrawn"
@@ -79,6 +80,11 @@ type Event struct {
 	Removed       bool      `json:"removed,omitempty"`
 	// WholeCategory marks the opt-out of a category, or its removal. Channel is one of its channels, which 0.5.0 requires.
 	WholeCategory bool `json:"wholeCategory,omitempty"`
+
+	// A change of timing has a Frequency for its Category and Channel. Otherwise it has quiet hours, which are empty if removed.
+	Frequency  string `json:"frequency,omitempty"`
+	QuietFrom  string `json:"quietFrom,omitempty"`
+	QuietUntil string `json:"quietUntil,omitempty"`
 
 	AddressHashes []string `json:"addressHashes,omitempty"`
 	TenantHash    string   `json:"tenantHash,omitempty"` // keeps another installation's purge from applying
@@ -292,7 +298,7 @@ func (h *History) addEvent(body []byte) error {
 		} else if kind.JobID != "" && kind.AttemptCount != nil && kind.Status != "FAILED" {
 			return errors.New("must have the status SENT, FAILED or DEAD_LETTERED in each job's event")
 		}
-	case SuppressionChanged, PreferenceChanged, RecipientErased, TenantPurged, NoticeWithdrawn, ContactChanged:
+	case SuppressionChanged, PreferenceChanged, TimingChanged, RecipientErased, TenantPurged, NoticeWithdrawn, ContactChanged:
 		if !bytes.Contains(body, []byte("Hash")) { // an application may use the same topic
 			return nil
 		}
@@ -312,6 +318,9 @@ func (h *History) addEvent(body []byte) error {
 		complete = e.Channel != "" && e.Reason != "" && len(e.AddressHashes) == 1
 	case PreferenceChanged:
 		complete = e.Channel != "" && e.ProfileHash != "" && !e.AllTenants
+	case TimingChanged:
+		isFrequency := e.Category != "" && e.Channel != "" && slices.Contains([]string{"immediately", "daily", "weekly"}, e.Frequency)
+		complete = (isFrequency || e.Category+e.Channel+e.Frequency == "") && e.ProfileHash != "" && !e.AllTenants
 	case RecipientErased:
 		complete = len(e.AddressHashes) > 0 && e.UserHash+e.ProfileHash == "" || e.UserHash != "" && !e.AllTenants
 	case TenantPurged:

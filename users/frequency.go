@@ -1,0 +1,176 @@
+package users
+
+// This file makes a notice's job an ordinary digest item if its user has chosen a frequency. The window ends at the user's next
+// digest, so workers need not know the choice. Whenever that is not possible, the job is sent as if there were no choice.
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	policy "github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// A digestTime is a parsed Via.OfferDigestAt.
+type digestTime struct {
+	day    time.Weekday // of a weekly digest
+	minute int          // after midnight
+}
+
+func parseDigestTime(text string) (at digestTime, ok bool) {
+	name, clock, hasDay := strings.Cut(text, " ")
+	if !hasDay {
+		name, clock = time.Monday.String(), text
+	}
+	for at.day <= time.Saturday && !strings.EqualFold(name, at.day.String()) {
+		at.day++
+	}
+	at.minute = policy.MinuteOfDay(clock)
+	return at, at.day <= time.Saturday && at.minute >= 0 && at.minute < policy.MinutesPerDay
+}
+
+func (at digestTime) String() string { return at.day.String() + " " + policy.TimeOfDay(at.minute) }
+
+// minWindow keeps an item that commits just after its hour from causing a second digest.
+const minWindow = time.Minute
+
+// next returns the first digest after t, in t's location. A date has one such time, even if the clocks change.
+func (at digestTime) next(frequency Frequency, t time.Time) time.Time {
+	year, month, today := t.Date()
+	for date := today; ; date++ {
+		weekday := time.Date(year, month, date, 0, 0, 0, 0, time.UTC).Weekday()
+		due := time.Date(year, month, date, 0, at.minute, 0, 0, t.Location())
+		if due.Sub(t) >= minWindow && (frequency != Weekly || weekday == at.day) {
+			return due
+		}
+	}
+}
+
+// zoneOf returns UTC for an empty or unknown name.
+func zoneOf(name string) *time.Location { return cmp.Or(timing.Zone(name), time.UTC) }
+
+// chosenDigests is what a notice needs to apply its users' frequencies. The zero value applies none.
+type chosenDigests struct {
+	timings  map[uuid.UUID]chosenTiming
+	advanced time.Duration // by notifyqtest
+	room     int           // for items in the tenant's backlog
+	joins    map[shapeKey]bool
+}
+
+// loadFrequencies reads nothing unless the category offers digests, and little unless somebody has chosen one.
+func (f *fanOut) loadFrequencies(ctx context.Context) (err error) {
+	offers := slices.ContainsFunc(f.category.Via, func(v Via) bool { return v.OfferDigestAt != "" })
+	if !offers || len(f.fresh) == 0 || f.essential || f.n.Sensitive || f.n.Priority == notifyq.PriorityHigh {
+		return nil
+	}
+	var users columns
+	contacts := 0
+	for _, a := range f.fresh {
+		users.add(f.c.tenant, a.ref.String())
+		contacts += len(a.contacts)
+	}
+	timings, err := f.c.loadTimings(ctx, f.q, f.n.Category, users)
+	maps.DeleteFunc(timings, func(_ uuid.UUID, t chosenTiming) bool {
+		return !slices.ContainsFunc(f.category.Via, func(v Via) bool { return t.frequency(f.n.Category, v.Channel) != Immediately })
+	})
+	if err != nil || len(timings) == 0 {
+		return err
+	}
+	f.digests = chosenDigests{timings: timings, joins: map[shapeKey]bool{}}
+	if _, f.digests.advanced, err = f.c.core.Store.Advanced(ctx, f.q); err != nil {
+		return err
+	}
+	f.digests.room, err = f.roomForItems(ctx, contacts)
+	return err
+}
+
+// roomForItems keeps half of a tenant's backlog for the jobs that do not wait for days, such as login codes.
+func (f *fanOut) roomForItems(ctx context.Context, wanted int) (int, error) {
+	if f.c.tenant == "" {
+		return math.MaxInt, nil
+	}
+	limits, err := f.c.core.Store.TenantLimits(ctx, f.q, f.c.tenant)
+	if err != nil || limits.Backlog == 0 {
+		return math.MaxInt, err
+	}
+	found, err := f.c.core.Store.SchedulingLimits(ctx, f.q, []string{f.c.tenant}, min(limits.Backlog/2+wanted, limits.Backlog))
+	l := found[f.c.tenant]
+	if l == nil {
+		return math.MaxInt, err
+	}
+	return l.Room - l.Reserve - (limits.Backlog-l.Reserve+1)/2, err
+}
+
+// sendingTime is allowed for all the digests of an hour to be sent.
+const sendingTime = time.Hour
+
+// chosenWindow returns how long a job that is due at the given time waits for its user's digest, or zero if it does not.
+func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
+	a, d := j.to, &f.digests
+	chosen := d.timings[a.ref]
+	frequency := chosen.frequency(f.n.Category, j.via.Channel)
+	at, offered := parseDigestTime(j.via.OfferDigestAt)
+	if frequency == Immediately || !offered || !f.canJoin(j) {
+		return 0
+	}
+	local := due.Add(d.advanced).In(zoneOf(cmp.Or(a.TimeZone, f.policyZone)))
+	end := at.next(frequency, local)
+	sent := end
+	if j.via.OfferQuietHours {
+		sent, _ = policy.Opening([]policy.Period{policy.Daily(chosen.quiet)}, "", end)
+	}
+	expiry := a.expiresAt
+	if f.expireAfter > 0 {
+		expiry = due.Add(f.expireAfter)
+	}
+	if !expiry.IsZero() && expiry.Sub(due) < sent.Sub(local)+sendingTime {
+		return 0
+	}
+	if d.room <= 0 {
+		f.payloads.warn(j.contact.channel, "some jobs do not wait for their users' digests, because the tenant's backlog is half full")
+		return 0
+	}
+	d.room--
+	return end.Sub(local)
+}
+
+// personalBytes is the most that a user's name and subscription add to a payload.
+const personalBytes = 8 << 10
+
+// canJoin reports whether the job can be an item, and loses nothing but its layout in a digest.
+func (f *fanOut) canJoin(j *plannedJob) bool {
+	p, u := &f.payloads, &j.to.User
+	key := shapeKey{channel: j.contact.channel, locale: u.Locale}
+	if joins, known := f.digests.joins[key]; known {
+		return joins
+	}
+	extra := p.extra(key.channel)
+	joins := extra != nil || p.set != nil
+	if joins && extra != nil {
+		has := func(name string) bool { return !members.IsEmpty(strictjson.Member(extra, name)) }
+		joins = !slices.ContainsFunc([]string{"cc", "bcc", "attachments", "template"}, has) && !content.HasReference(extra)
+	}
+	joins = joins && len(extra)+len(f.n.Data)+personalBytes <= notifyq.MaxPayloadBytes && !content.HasReference(f.n.Data)
+	if joins && p.set != nil {
+		_, err := p.render(u, key.channel, chosenDigest(minWindow))
+		joins = err == nil
+	}
+	f.digests.joins[key] = joins
+	return joins
+}
+
+func chosenDigest(window time.Duration) *notifyq.Digest {
+	return &notifyq.Digest{Key: store.ChosenDigestKey, Window: window}
+}

@@ -1,0 +1,433 @@
+package users
+
+// This file stores when users want to be notified. frequency.go applies their frequencies, and resolve.go their quiet hours.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/notifyq/notifyq"
+	policy "github.com/notifyq/notifyq/internal/policy/category"
+	"github.com/notifyq/notifyq/internal/policy/presend"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
+)
+
+// Timing is when a user wants to be notified. It applies only to the channels that offer it; see Via.OfferDigestAt and
+// Via.OfferQuietHours. It never applies to an essential category, or to a sensitive or HIGH message.
+//
+// Its times are in the user's time zone, or else in that of the category's policy, or else in UTC.
+type Timing struct {
+	Frequencies []FrequencyChoice `json:"frequencies"`
+	// QuietHours is nil in a result if no category offers them, and in a change that leaves them as they are.
+	QuietHours *QuietHours `json:"quietHours,omitempty"`
+}
+
+// Frequency is how often a user gets a category's notices on a channel.
+type Frequency string
+
+// The frequencies. Immediately is the default, which still uses the channel's Via.Delay and Via.Digest.
+const (
+	Immediately Frequency = "immediately"
+	Daily       Frequency = "daily"
+	Weekly      Frequency = "weekly"
+)
+
+var frequencies = []Frequency{Immediately, Daily, Weekly}
+
+// FrequencyChoice is a user's frequency for one channel of a category.
+type FrequencyChoice struct {
+	Category  string          `json:"category"`
+	Channel   notifyq.Channel `json:"channel"`
+	Frequency Frequency       `json:"frequency"`
+	// DigestAt is only a result. It is the channel's Via.OfferDigestAt with its day, such as "Monday 08:00".
+	DigestAt string `json:"digestAt,omitempty"`
+}
+
+func (ch *FrequencyChoice) subject() subject {
+	return subject{strings.ToLower(ch.Category), ch.Channel}
+}
+
+// QuietHours is a daily period in which a user's jobs wait, such as from "22:00" until "07:00". The zero value is none.
+type QuietHours struct {
+	From  string `json:"from,omitempty"`
+	Until string `json:"until,omitempty"`
+}
+
+func (q QuietHours) parse() (presend.QuietHours, error) {
+	const rule = `must be a time such as "22:00", unless both times are empty`
+	from, until := policy.MinuteOfDay(q.From), policy.MinuteOfDay(q.Until)
+	switch {
+	case q == QuietHours{}:
+		return presend.QuietHours{}, nil
+	case from < 0:
+		return presend.QuietHours{}, invalid("QuietHours.From", rule)
+	case until < 0:
+		return presend.QuietHours{}, invalid("QuietHours.Until", rule)
+	case from%policy.MinutesPerDay == until%policy.MinutesPerDay:
+		return presend.QuietHours{}, invalid("QuietHours.Until", "must differ from the start")
+	}
+	return presend.QuietHours{From: from % policy.MinutesPerDay, Until: until % policy.MinutesPerDay}, nil
+}
+
+func quietHoursOf(q presend.QuietHours) QuietHours {
+	if q == (presend.QuietHours{}) {
+		return QuietHours{}
+	}
+	return QuietHours{From: policy.TimeOfDay(q.From), Until: policy.TimeOfDay(q.Until)}
+}
+
+// chosenTiming is what one user has stored.
+type chosenTiming struct {
+	frequencies map[subject]Frequency // the categories are in lower case
+	quiet       presend.QuietHours
+}
+
+func (t chosenTiming) frequency(name string, channel notifyq.Channel) Frequency {
+	return cmp.Or(t.frequencies[subject{strings.ToLower(name), channel}], Immediately)
+}
+
+const timingsSQL = `
+select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet_from, 0)::int, coalesce(t.quiet_until, 0)::int
+  from unnest($2::text[], $3::text[]) u (tenant, ref)
+ cross join lateral (select * from @user_timings t where t.tenant = u.tenant and t.ref = u.ref::uuid offset 0) t
+ where $1::text = '` + AllCategories + `' or t.category in ('', $1::text)`
+
+// loadTimings returns the quiet hours of users, who are given as tenants and refs. It adds their frequencies for one category,
+// for AllCategories, or for none if the name is empty.
+func (c *Client) loadTimings(ctx context.Context, q store.Querier, name string, users columns) (map[uuid.UUID]chosenTiming, error) {
+	all := map[uuid.UUID]chosenTiming{}
+	var ref uuid.UUID
+	var s subject
+	var frequency string
+	var quiet presend.QuietHours
+	targets := []any{&ref, &s.category, (*string)(&s.channel), &frequency, &quiet.From, &quiet.Until}
+	return all, c.query(ctx, q, timingsSQL, users.args(strings.ToLower(name)), targets, func() error {
+		t := all[ref]
+		if t.frequencies == nil {
+			t.frequencies = map[subject]Frequency{}
+		}
+		if s.category == "" {
+			t.quiet = quiet
+		} else {
+			t.frequencies[s] = Frequency(frequency)
+		}
+		all[ref] = t
+		return nil
+	})
+}
+
+func (c *Client) loadTiming(ctx context.Context, q store.Querier, ref uuid.UUID) (chosenTiming, error) {
+	all, err := c.loadTimings(ctx, q, AllCategories, columns{{c.tenant}, {ref.String()}})
+	return all[ref], err
+}
+
+// offeredTiming is a user's timing, with what the categories offer.
+type offeredTiming struct {
+	Timing
+	quietOn []subject         // the channels that offer quiet hours
+	zones   map[string]string // by category, for those that offer anything
+}
+
+const timingZonesSQL = `
+select x.name, coalesce(nullif(u.time_zone, ''),
+                        (select p.rules ->> 'timeZone' from @category_policies p
+                          where p.override = any(array[false, true]) and p.tenant = any(array['', $1::text]) and p.category = x.name
+                            and (not p.override or p.tenant = $1) order by p.override desc limit 1), 'UTC')
+  from unnest($3::text[]) x (name) cross join (select u.time_zone from @users u where u.ref = $2::uuid offset 0) u
+ where not exists (select from @category_policies p where p.category = x.name and ` + isEssentialSQL + ` offset 0)`
+
+func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID) (offeredTiming, error) {
+	t := offeredTiming{Timing: Timing{Frequencies: []FrequencyChoice{}}, zones: map[string]string{}}
+	categories, err := c.categories(ctx, q)
+	maps.DeleteFunc(categories, func(_ string, cat Category) bool { return !slices.ContainsFunc(cat.Via, Via.offersTiming) })
+	if err != nil || len(categories) == 0 {
+		return t, err
+	}
+	var name, zone string
+	err = c.query(ctx, q, timingZonesSQL, []any{c.tenant, ref, slices.Collect(maps.Keys(categories))}, []any{&name, &zone}, func() error {
+		t.zones[name] = zone
+		return nil
+	})
+	if err != nil {
+		return t, err
+	}
+	chosen, err := c.loadTiming(ctx, q, ref)
+	for _, name := range slices.Sorted(maps.Keys(t.zones)) {
+		for _, via := range categories[name].Via {
+			if at, ok := parseDigestTime(via.OfferDigestAt); ok {
+				t.Frequencies = append(t.Frequencies, FrequencyChoice{name, via.Channel, chosen.frequency(name, via.Channel), at.String()})
+			}
+			if via.OfferQuietHours {
+				t.quietOn = append(t.quietOn, subject{name, via.Channel})
+				t.QuietHours = new(quietHoursOf(chosen.quiet))
+			}
+		}
+	}
+	return t, err
+}
+
+func (t *offeredTiming) find(s subject) *FrequencyChoice {
+	for i := range t.Frequencies {
+		if ch := &t.Frequencies[i]; strings.EqualFold(ch.Category, s.category) && ch.Channel == s.channel {
+			return ch
+		}
+	}
+	return nil
+}
+
+// Timing returns a user's quiet hours, and a frequency for each channel that offers digests, or [notifyq.ErrNotFound].
+func (c *Client) Timing(ctx context.Context, id string) (Timing, error) {
+	t, err := c.timing(ctx, id)
+	return t.Timing, err
+}
+
+func (c *Client) timing(ctx context.Context, id string) (t offeredTiming, err error) {
+	err = c.readUser(ctx, "get timing", id, func(q store.Querier, u signer) (err error) {
+		t, err = c.readTiming(ctx, q, u.ref)
+		return err
+	})
+	return t, err
+}
+
+// SetTiming stores up to 1,600 frequencies and the quiet hours, all or none, and returns the user's whole timing. It keeps what
+// change omits, and turns no channel on or off. Each choice must be offered by a category that is not essential.
+//
+// Waiting jobs are sent sooner if the change allows that. It first waits for open transactions that have notified the user.
+func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timing, error) {
+	if err := c.checkID("ID", id); err != nil {
+		return Timing{}, err
+	}
+	if change.isEmpty() {
+		return Timing{}, invalid("Frequencies", "must not be empty without quiet hours")
+	}
+	var after offeredTiming
+	err := c.write(ctx, "set timing", func(q store.Querier) (err error) {
+		after, err = c.changeTiming(ctx, q, id, change)
+		return err
+	})
+	if err != nil {
+		return Timing{}, err
+	}
+	if !c.joined() {
+		c.core.Wake(ctx)
+	}
+	return after.Timing, nil
+}
+
+func (t Timing) isEmpty() bool { return len(t.Frequencies) == 0 && t.QuietHours == nil }
+
+// A timingChange is a row of user_timings. It has quiet hours if its subject is empty.
+type timingChange struct {
+	subject
+	frequency Frequency
+	quiet     presend.QuietHours
+}
+
+// This lock conflicts with that of Notify, so every item that was stored under the earlier choice is visible.
+const lockForTimingSQL = `select u.ref from @users u where u.tenant = $1 and u.id = $2 and not u.erasing for update`
+
+func (c *Client) lockForTiming(ctx context.Context, q store.Querier, id string) (ref uuid.UUID, err error) {
+	err = c.query(ctx, q, lockForTimingSQL, []any{c.tenant, id}, []any{&ref}, nil)
+	if err == nil && ref == uuid.Nil {
+		err = errUnknownUser
+	}
+	return ref, err
+}
+
+func (c *Client) changeTiming(ctx context.Context, q store.Querier, id string, change Timing) (offeredTiming, error) {
+	ref, err := c.lockForTiming(ctx, q, id)
+	if err != nil {
+		return offeredTiming{}, err
+	}
+	before, err := c.readTiming(ctx, q, ref)
+	if err != nil {
+		return before, err
+	}
+	changes, err := before.check(change)
+	if err != nil || changes == nil {
+		return before, err
+	}
+	if err := c.writeTimingEvents(ctx, q, id, ref, changes); err != nil {
+		return before, err
+	}
+	if _, err := c.storeTiming(ctx, q, id, ref, changes, ""); err != nil {
+		return before, err
+	}
+	return c.readTiming(ctx, q, ref)
+}
+
+const maxFrequencies = maxCategories * maxVia
+
+// check validates a change, and returns the parts of it that differ from t.
+func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
+	if len(change.Frequencies) > maxFrequencies {
+		return nil, tooMany("Frequencies", maxFrequencies)
+	}
+	given := map[subject]bool{}
+	for i, ch := range change.Frequencies {
+		field := fmt.Sprintf("Frequencies[%d].", i)
+		offered := t.find(ch.subject())
+		inCategory := func(o FrequencyChoice) bool { return strings.EqualFold(o.Category, ch.Category) }
+		switch {
+		case !slices.ContainsFunc(t.Frequencies, inCategory):
+			return nil, invalid(field+"Category", "must be a category that offers digests and is not essential")
+		case offered == nil:
+			return nil, invalid(field+"Channel", "must be a channel on which the category offers digests")
+		case given[ch.subject()]:
+			return nil, invalid(field+"Channel", "must not be repeated for one category")
+		case !slices.Contains(frequencies, ch.Frequency):
+			return nil, invalid(field+"Frequency", "must be immediately, daily or weekly")
+		case ch.Frequency != offered.Frequency:
+			changes = append(changes, timingChange{subject: ch.subject(), frequency: ch.Frequency})
+		}
+		given[ch.subject()] = true
+	}
+	if change.QuietHours == nil {
+		return changes, nil
+	}
+	quiet, err := change.QuietHours.parse()
+	switch {
+	case err != nil:
+		return nil, err
+	case t.QuietHours == nil:
+		return nil, invalid("QuietHours", "must be omitted, because no category offers them that is not essential")
+	case quietHoursOf(quiet) != *t.QuietHours:
+		changes = append(changes, timingChange{quiet: quiet})
+	}
+	return changes, nil
+}
+
+// $3 is the time of a replayed event, which does not replace a newer choice.
+const storeTimingSQL = `
+insert into @user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_from, quiet_until)
+select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_from, '')::smallint, nullif(x.quiet_until, '')::smallint
+  from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_from, quiet_until) offset 0) x
+on conflict (tenant, ref, category, channel) do update
+   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until
+ where $3::text = '' or t.changed_at < excluded.changed_at
+returning true`
+
+// storeTiming stores the changes of a locked user, and reports whether any was newer than the stored choice.
+func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, ref uuid.UUID, changes []timingChange, at string) (stored bool, _ error) {
+	var rows columns
+	for _, ch := range changes {
+		var from, until string
+		if ch.quiet != (presend.QuietHours{}) {
+			from, until = strconv.Itoa(ch.quiet.From), strconv.Itoa(ch.quiet.Until)
+		}
+		rows.add(ch.category, string(ch.channel), string(ch.frequency), from, until)
+	}
+	if err := c.query(ctx, q, storeTimingSQL, rows.args(c.tenant, ref, at), []any{&stored}, nil); err != nil || !stored {
+		return false, err
+	}
+	return true, c.advanceWaitingJobs(ctx, q, id, ref, changes)
+}
+
+const (
+	// It selects the items that wait for the user's digests, and the jobs that wait for the user's quiet hours.
+	waitingForUserSQL = `
+select n.id::text, lower(n.category), n.channel, coalesce(q.waits_for, ''), greatest(n.scheduled_at, statement_timestamp())
+  from (select n.* from @notifications n where n.user_id = $2 and n.tenant = $1 and n.category is not null offset 0) n
+ cross join lateral (select q.waits_for from @notification_queue q where q.id = n.id and q.status + 0 = 0 offset 0) q
+ where q.waits_for is null and n.digest_window_us is not null and n.digest_key = $3::text
+    or starts_with(q.waits_for, $4::text) and split_part(q.waits_for, ' ', 3) = $5::text`
+
+	// A locked job is being sent or cancelled.
+	advanceJobsSQL = `
+with mine as materialized (
+    select q.id, x.due::timestamptz as due from unnest($1::text[], $2::text[], $3::text[]) x (id, waits_for, due)
+     cross join lateral (select q.id, q.status, q.waits_for, q.next_attempt_at from @notification_queue q
+                          where q.id = x.id::uuid offset 0 for update skip locked) q
+     where q.status = 0 and coalesce(q.waits_for, '') = x.waits_for and q.next_attempt_at > x.due::timestamptz
+)
+update @notification_queue q set next_attempt_at = mine.due, updated_at = statement_timestamp() from mine where q.id = any(array[mine.id])`
+)
+
+// advanceWaitingJobs makes jobs due as early as the changes allow. A worker then applies the new quiet hours.
+func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id string, ref uuid.UUID, changes []timingChange) error {
+	timing, err := c.readTiming(ctx, q, ref)
+	if err != nil {
+		return err
+	}
+	_, advanced, err := c.core.Store.Advanced(ctx, q)
+	if err != nil {
+		return err
+	}
+	var rows columns
+	var job, waitsFor string
+	var s subject
+	var earliest pgtype.Timestamptz
+	targets := []any{&job, &s.category, (*string)(&s.channel), &waitsFor, &earliest}
+	err = c.query(ctx, q, waitingForUserSQL, []any{c.tenant, id, store.ChosenDigestKey, store.WaitsForCategory, policy.WaitUser}, targets, func() error {
+		i := slices.IndexFunc(changes, func(ch timingChange) bool {
+			return waitsFor != "" && ch.category == "" || waitsFor == "" && ch.category == s.category && covers(ch.channel, s.channel)
+		})
+		if i < 0 {
+			return nil
+		}
+		due := earliest.Time
+		if ch := timing.find(changes[i].subject); ch != nil && ch.Frequency != Immediately {
+			at, _ := parseDigestTime(ch.DigestAt)
+			due = at.next(ch.Frequency, due.Add(advanced).In(zoneOf(timing.zones[ch.Category]))).Add(-advanced)
+		}
+		rows.add(job, waitsFor, due.UTC().Format(time.RFC3339Nano))
+		return nil
+	})
+	if err != nil || rows == nil {
+		return err
+	}
+	return c.exec(ctx, q, advanceJobsSQL, rows.args()...)
+}
+
+// writeTimingEvents must precede the change, so that a replay finds a stored choice newer than its own event.
+func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id string, ref uuid.UUID, changes []timingChange) error {
+	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
+		for _, ch := range changes {
+			e := c.restoreEvent(k, journal.TimingChanged, id, ref.String())
+			e.Category, e.Channel = ch.category, string(ch.channel)
+			e.Frequency = string(ch.frequency)
+			quiet := quietHoursOf(ch.quiet)
+			e.QuietFrom, e.QuietUntil = quiet.From, quiet.Until
+			events = append(events, e)
+		}
+		return events
+	})
+}
+
+func (c *Client) replayTiming(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
+	change := timingChange{subject: subject{e.Category, notifyq.Channel(e.Channel)}, frequency: Frequency(e.Frequency)}
+	if change.quiet, err = (QuietHours{e.QuietFrom, e.QuietUntil}).parse(); err != nil {
+		return false, err
+	}
+	err = c.atomically(ctx, "replay", func(q store.Querier) error {
+		ref, err := c.lockForTiming(ctx, q, id)
+		if err == nil {
+			changed, err = c.storeTiming(ctx, q, id, ref, []timingChange{change}, e.At.Format(time.RFC3339Nano))
+		}
+		return err
+	})
+	return changed, err
+}
+
+// stored returns everything that the user has chosen, even if no category offers it any more.
+func (t chosenTiming) stored() Timing {
+	all := Timing{Frequencies: []FrequencyChoice{}, QuietHours: new(quietHoursOf(t.quiet))}
+	for s, frequency := range t.frequencies {
+		all.Frequencies = append(all.Frequencies, FrequencyChoice{Category: s.category, Channel: s.channel, Frequency: frequency})
+	}
+	slices.SortFunc(all.Frequencies, func(a, b FrequencyChoice) int {
+		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
+	})
+	return all
+}

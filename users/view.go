@@ -1,0 +1,185 @@
+package users
+
+// This file describes a user's choices in their language, for the preference page and the bell.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
+	policy "github.com/notifyq/notifyq/internal/policy/category"
+)
+
+type viewGroup struct {
+	Title string    `json:"title"`
+	Text  string    `json:"text"`
+	Boxes []viewBox `json:"boxes"`
+}
+
+type viewBox struct {
+	Value     string         `json:"value"`
+	Label     string         `json:"label"`
+	Note      string         `json:"note"`
+	On        bool           `json:"on"`
+	Fixed     bool           `json:"fixed"`
+	Blocked   bool           `json:"blocked"`
+	Frequency *viewFrequency `json:"frequency,omitempty"`
+	Column    int            `json:"-"` // of the page's grid, from 1
+}
+
+type viewFrequency struct {
+	Label   string       `json:"label"`
+	Value   Frequency    `json:"value"`
+	Options []viewOption `json:"options"`
+}
+
+type viewOption struct {
+	Value Frequency `json:"value"`
+	Label string    `json:"label"`
+}
+
+// viewTiming follows the categories. Its Title is empty if they offer no quiet hours.
+type viewTiming struct {
+	Title      string `json:"title"`
+	Text       string `json:"text"`
+	Switch     string `json:"switch"`
+	FromLabel  string `json:"fromLabel"`
+	UntilLabel string `json:"untilLabel"`
+	Invalid    string `json:"invalid"`
+	Zone       string `json:"zone"`
+
+	On         bool `json:"on"`
+	QuietHours      // a suggestion unless On
+}
+
+var suggestedQuietHours = QuietHours{From: "22:00", Until: "07:00"}
+
+// timingView returns nil if no category offers any timing.
+func timingView(words locale.Page, list []Preference, t *offeredTiming) *viewTiming {
+	if len(t.zones) == 0 {
+		return nil
+	}
+	zones := slices.Compact(slices.Sorted(maps.Values(t.zones)))
+	v := &viewTiming{Zone: words.Text("timing.zone", "zone", strings.ReplaceAll(strings.Join(zones, ", "), "_", " "))}
+	if t.QuietHours == nil {
+		return v
+	}
+	var names []string
+	for _, p := range list {
+		if slices.Contains(t.quietOn, subject{p.Category, cmp.Or(p.FallbackFor, p.Channel)}) {
+			names = append(names, words.Text("name.preference", "category", categoryTitle(words, &p), "channel", channelLabel(words, p.Channel)))
+		}
+	}
+	v.Title = words.Text("quiet.title")
+	v.Text = words.Text("quiet.text", "names", strings.Join(names, ", "))
+	v.Switch = words.Text("quiet.switch")
+	v.FromLabel, v.UntilLabel = words.Text("quiet.from"), words.Text("quiet.until")
+	v.Invalid = words.Text("quiet.invalid")
+	v.On, v.QuietHours = *t.QuietHours != QuietHours{}, cmp.Or(*t.QuietHours, suggestedQuietHours)
+	return v
+}
+
+// frequencyView returns nil if ch is.
+func frequencyView(words locale.Page, ch *FrequencyChoice) *viewFrequency {
+	if ch == nil {
+		return nil
+	}
+	at, _ := parseDigestTime(ch.DigestAt)
+	v := &viewFrequency{Label: words.Text("timing.frequency", "channel", channelLabel(words, ch.Channel)), Value: ch.Frequency}
+	for _, frequency := range frequencies {
+		label := words.Text("timing."+string(frequency), "time", policy.TimeOfDay(at.minute), "day", words.Text("day."+at.day.String()))
+		v.Options = append(v.Options, viewOption{frequency, label})
+	}
+	return v
+}
+
+// maxColumns fit beside the categories' titles. With more channels, the page is laid out as on a phone.
+const maxColumns = 5
+
+// arrange gives each channel a column, and returns their headings.
+func arrange(groups []viewGroup) (headings []string) {
+	for _, group := range groups {
+		for i := range group.Boxes {
+			box := &group.Boxes[i]
+			if !slices.Contains(headings, box.Label) {
+				headings = append(headings, box.Label)
+			}
+			box.Column = slices.Index(headings, box.Label) + 1
+		}
+		slices.SortStableFunc(group.Boxes, func(a, b viewBox) int { return a.Column - b.Column })
+	}
+	sharesColumn := func(g viewGroup) bool {
+		return len(slices.CompactFunc(slices.Clone(g.Boxes), func(a, b viewBox) bool { return a.Column == b.Column })) < len(g.Boxes)
+	}
+	if len(headings) > maxColumns || slices.ContainsFunc(groups, sharesColumn) {
+		return nil
+	}
+	return headings
+}
+
+func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (groups []viewGroup) {
+	for i, p := range list {
+		if i == 0 || list[i-1].Category != p.Category {
+			groups = append(groups, viewGroup{Title: categoryTitle(words, &p), Text: cmp.Or(words.Text("description."+p.Category), p.Description)})
+		}
+		box := viewBox{Value: p.Category + " " + string(p.Channel), Label: channelLabel(words, p.Channel), On: p.Enabled, Fixed: p.Essential}
+		box.Frequency = frequencyView(words, timing.find(p.subject()))
+		switch {
+		case p.Blocked != "":
+			box.Note, box.Blocked = blockedNote(words, p.Blocked), true
+		case p.Essential:
+			box.Note = words.Text("note.required")
+		case p.ChannelOff && !p.Enabled:
+			box.Note = words.Text("note.channel")
+		case p.FallbackFor != "":
+			box.Note = words.Text("note.fallback", "channel", channelLabel(words, p.FallbackFor))
+		}
+		last := &groups[len(groups)-1]
+		last.Boxes = append(last.Boxes, box)
+	}
+	if boxes := channelBoxes(words, list); boxes != nil {
+		groups = append(groups, viewGroup{Title: words.Text("page.channels.title"), Text: words.Text("page.channels.text"), Boxes: boxes})
+	}
+	return groups
+}
+
+// channelBoxes returns a box for each channel that can be turned off. A subchannel counts as its channel.
+func channelBoxes(words locale.Page, list []Preference) (boxes []viewBox) {
+	for _, p := range list {
+		family, _, _ := strings.Cut(string(p.Channel), ".")
+		whole := Preference{Channel: notifyq.Channel(cmp.Or(family, string(p.Channel)))}
+		value := AllCategories + " " + string(whole.Channel)
+		if !p.Essential && !slices.ContainsFunc(boxes, func(b viewBox) bool { return b.Value == value }) {
+			boxes = append(boxes, viewBox{Value: value, Label: channelLabel(words, whole.Channel), On: wasEnabled(list, &whole)})
+		}
+	}
+	return boxes
+}
+
+func categoryTitle(words locale.Page, p *Preference) string {
+	return cmp.Or(words.Text("category."+p.Category), p.Title)
+}
+
+// channelLabel turns TEAM_CHAT into "Team chat", unless the catalogue names the channel.
+func channelLabel(words locale.Page, channel notifyq.Channel) string {
+	name := strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(string(channel))
+	return cmp.Or(words.Text("channel."+string(channel)), strings.ToUpper(name[:1])+strings.ToLower(name[1:]))
+}
+
+func blockedNote(words locale.Page, reason notifyq.SuppressionReason) string {
+	switch reason {
+	case notifyq.SuppressionStop:
+		return words.Text("note.stop")
+	case notifyq.SuppressionComplaint:
+		return words.Text("note.complaint")
+	case notifyq.SuppressionBounce, notifyq.SuppressionInvalid:
+		return words.Text("note.bounce")
+	case notifyq.SuppressionUnsubscribe:
+		return words.Text("note.unsubscribe")
+	default:
+		return words.Text("note.blocked")
+	}
+}
