@@ -50,7 +50,8 @@ func addressesDoNotSplitDigests(l *ledger, fail failFunc) {
 			continue
 		}
 		for _, later := range digests {
-			if later.user() != first.user() || later.Channel != first.Channel || later.Category != first.Category || !later.ScheduledAt.After(first.ScheduledAt) {
+			if later.user() != first.user() || later.Channel != first.Channel || later.Category != first.Category || later.Digest.Key != first.Digest.Key ||
+				!later.ScheduledAt.After(first.ScheduledAt) {
 				continue
 			}
 			for _, req := range later.requests {

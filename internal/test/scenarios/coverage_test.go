@@ -55,12 +55,14 @@ var situations = map[string]func(*job) bool{
 	"a message is shortened":             func(j *job) bool { return j.called((*call).shortened) },
 	"a job has shared content":           func(j *job) bool { return j.called((*call).hasSharedContent) },
 	"a mail has shared variables":        func(j *job) bool { return j.called((*call).hasSharedVariables) },
+	"a chosen digest has several items":  func(j *job) bool { return j.has("chosen") && j.DigestSize > 1 && len(j.calls) > 0 },
 	"a template has no user":             func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
 
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,
 	"a scheduled item appears": nil, "a digest omits a retracted item": nil, "a retracted notice is repeated": nil,
 	"an opt-in meets a block": nil, "a tenant with users is purged": nil, "a job has a new time zone": nil,
 	"a whole channel is turned off": nil, "notices are retracted in bulk": nil, "a filter cancels a scheduled item": nil,
+	"a job waits for its user's quiet hours": nil,
 }
 
 func (l *ledger) reach(situation string) { l.reached = append(l.reached, situation) }

@@ -11,6 +11,7 @@ import (
 //	token     the owner of a device
 //	had       a current or past address or device of a user
 //	prefer    a user's latest choice
+//	frequency how often a user gets a category's first channel
 //	kept      an unsubscribe of an address may have become a user's choice, or a whole category may be off
 //	muted     a user has turned off a category with its whole channel
 //	left      an erasure has left a user's opt-out at an address
@@ -21,7 +22,7 @@ import (
 //	scheduled an inbox item is not due yet
 //	retracted a notice was taken back
 //	erasing   a user's erasure must be repeated
-var facts = []string{"category", "user", "token", "had", "prefer", "kept", "muted", "left", "remains", "notified", "version", "item", "scheduled", "retracted", "erasing"}
+var facts = []string{"category", "user", "token", "had", "prefer", "frequency", "kept", "muted", "left", "remains", "notified", "version", "item", "scheduled", "retracted", "erasing"}
 
 type user struct{ tenant, id string }
 
@@ -181,5 +182,5 @@ func (l *ledger) mayHaveLeft(j *job) bool {
 // zoneChanged reports whether the job may have been postponed by quiet hours in a time zone that its user has left.
 func (l *ledger) zoneChanged(j *job) bool {
 	return slices.ContainsFunc(j.requests, func(r *request) bool { return len(l.changes(r, "zone")) > 1 }) &&
-		l.ever(func(s settings) bool { return s.policy(j).has("quiet") })
+		l.ever(func(s settings) bool { return s.policy(j).has("quiet") || s.usersQuietHours(j) != "" })
 }

@@ -8,6 +8,7 @@
 //	steps_test.go          what each step does
 //	users_test.go          the steps that change users
 //	notices_test.go        the steps of notices and inboxes
+//	timing_test.go         users' frequencies and quiet hours
 //	bulk_test.go           bulk retractions, and cancellation by filter
 //	runner_test.go         plays a script: workers, simulated time and the final drain
 //	providers_test.go      the fake providers

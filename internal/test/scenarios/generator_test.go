@@ -160,6 +160,7 @@ func generate(seed uint64) script {
 	g.addBudget()
 	g.addBackup()
 	g.addBulk()
+	g.addTiming()
 	return g.script
 }
 

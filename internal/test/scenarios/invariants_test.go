@@ -37,6 +37,7 @@ var invariants = []struct {
 	{"opt-out", optOutsBlockFallbacks},
 	{"digest", digestsCarryTheirItems},
 	{"one-digest", addressesDoNotSplitDigests},
+	{"frequency", chosenDigestsWait},
 	{"contact", callsGoToCurrentContacts},
 	{"zone", callsHaveTheirUsersZone},
 	{"clock", timesAreInTheirZone},

@@ -306,22 +306,27 @@ func (s settings) policy(j *job) step {
 
 func (s settings) essential(j *job) bool { return s.policy(j).has("essential") }
 
-// quiet reports whether a time is in the job's quiet hours.
+// quiet reports whether a time is in the job's quiet hours, or in its user's. The two never cover a whole day.
 func (s settings) quiet(j *job, t time.Time) bool {
+	t = inZone(t, cmp.Or(s.find("user %v", j.user()).text("zone"), j.TimeZone))
 	p := s.policy(j)
-	if !p.has("quiet") || p.has("essential") || !p.coversChannel("quiet-on", j.channel()) {
-		return false
+	return within(s.usersQuietHours(j), t) || !p.has("essential") && p.coversChannel("quiet-on", j.channel()) && within(p.text("quiet"), t)
+}
+
+// inZone takes an empty name for UTC.
+func inZone(t time.Time, name string) time.Time {
+	zone, err := time.LoadLocation(name)
+	if err != nil {
+		panic(err)
 	}
-	if name := cmp.Or(s.find("user %v", j.user()).text("zone"), j.TimeZone); name != "" {
-		zone, err := time.LoadLocation(name)
-		if err != nil {
-			panic(err)
-		}
-		t = t.In(zone)
-	}
-	from, until, _ := strings.Cut(p.text("quiet"), "-")
+	return t.In(zone)
+}
+
+// within reports whether t is in a period such as 22:00-07:00, which may be empty.
+func within(period string, t time.Time) bool {
+	from, until, _ := strings.Cut(period, "-")
 	clock := t.Format("15:04")
-	if from < until {
+	if from <= until {
 		return from <= clock && clock < until
 	}
 	return from <= clock || clock < until

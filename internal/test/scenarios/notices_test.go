@@ -226,7 +226,9 @@ func (r *runner) addRequests(ctx context.Context, notice action, ids []uuid.UUID
 			if category.has("unless-read") && category.has("inbox") {
 				text += " unless-read"
 			}
-			if !notice.has("sensitive") {
+			if j.Digest.Key == chosenKey {
+				text += " chosen digest=" + j.Digest.Window.String()
+			} else if !notice.has("sensitive") {
 				text += " digest=" + category.text("digest")
 			}
 		}
@@ -240,6 +242,9 @@ func (r *runner) addRequests(ctx context.Context, notice action, ids []uuid.UUID
 		if j.Tenant != req.text("tenant") || j.Group != req.text("group") || j.Category != req.text("category") || j.Sensitive != req.has("sensitive") ||
 			j.Digest.Window != req.duration("digest") || j.ScheduledAt.Sub(j.CreatedAt).Round(time.Minute) != req.duration("delay") {
 			return nil, fmt.Errorf("%q was stored as %+v", req.step, j)
+		}
+		if err := r.checkFrequency(req, &j); err != nil {
+			return nil, err
 		}
 		if i := slices.IndexFunc(added, func(e *request) bool {
 			return e.has("fallback") && e.text("user") == j.User && e.text("channel") == string(j.Channel)

@@ -409,7 +409,7 @@ func (r *runner) drain(ctx context.Context) error {
 			return err
 		}
 	}
-	for i, wait := range []string{"3h", "9h", "48h", "48h", "1h", "1h", "1h"} {
+	for i, wait := range []string{"3h", "9h", "48h", "48h", "96h", "1h", "1h", "1h"} {
 		r.mu.Lock()
 		r.draining = i > 0 // a job may fail once more after its hold
 		r.mu.Unlock()

@@ -47,6 +47,7 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 	"device": (*runner).addDevice, "remove-device": (*runner).removeDevice, "expire-device": (*runner).expireDevice,
 	"notify": (*runner).notify, "replay": (*runner).notify,
 	"prefer": (*runner).prefer, "mute": (*runner).mute, "unsubscribe": (*runner).unsubscribe,
+	"frequency": (*runner).setFrequency, "quiet-hours": (*runner).setQuietHours, "no-quiet-hours": (*runner).setQuietHours,
 	"mark": (*runner).markItem, "retract": (*runner).retract,
 
 	"pause-channel": (*runner).pauseChannel, "resume-channel": (*runner).pauseChannel,
@@ -72,7 +73,7 @@ var inverses = map[string]string{
 	"quota": "remove-quota", "rate": "remove-rate", "backlog": "remove-backlog", "policy": "remove-policy", "limit": "remove-limit",
 	"suppress": "unsuppress", "senders": "remove-senders", "provider": "repair",
 	"pause-group-all": "resume-group-all", "defaults": "remove-defaults",
-	"allow": "allow-all", "budget": "remove-budget",
+	"allow": "allow-all", "budget": "remove-budget", "quiet-hours": "no-quiet-hours",
 }
 
 func inverse(s step) step {

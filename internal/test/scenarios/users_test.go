@@ -48,6 +48,10 @@ func (r *runner) declare(ctx context.Context, s step) error {
 		Channel: notifyq.Channel(s.text("channel")), Delay: s.duration("delay"), Digest: s.duration("digest"),
 		OptIn: s.has("opt-in"), UnlessRead: s.has("unless-read") && s.has("inbox"),
 	}}
+	via[0].OfferQuietHours = s.has("timing")
+	if offersDigests(s) {
+		via[0].OfferDigestAt = fmt.Sprintf("%v %d:00", r.weeklyOn(), digestHour)
+	}
 	if s.has("fallback") {
 		via[0].Fallback, via[0].FallbackAfter = notifyq.Channel(s.text("fallback")), s.duration("after")
 	}
