@@ -21,3 +21,17 @@ func _(people *users.Client, cfg *notifyq.WorkerConfig) {
 	err = client.Policies().Update(ctx, "newsletter", func(p *notifyq.Policy) { p.Unsubscribe = true }, notifyq.Operation{})
 	check(err)
 }
+
+func _(people *users.Client) {
+	use(users.Category{
+		Via: []users.Via{
+			{Channel: notifyq.ChannelEmail, OfferDigestAt: "Friday 08:00"},
+			{Channel: notifyq.ChannelPush, OfferQuietHours: true},
+		},
+	})
+	timing, err := people.SetTiming(ctx, "u42", users.Timing{
+		Frequencies: []users.FrequencyChoice{{Category: "comment", Channel: notifyq.ChannelEmail, Frequency: users.Daily}},
+		QuietHours:  &users.QuietHours{From: "22:00", Until: "07:00"},
+	})
+	use(timing, err)
+}
