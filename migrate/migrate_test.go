@@ -113,8 +113,11 @@ func TestSchemaOfALaterReleaseIsNotModified(t *testing.T) {
 func TestHostsVersionTableIsIgnored(t *testing.T) {
 	t.Parallel()
 	pool := open(t, dbtest.NewDatabase(t))
-	exec(t, pool, "create table public.schema_version (version int4 primary key); insert into public.schema_version values (57)")
+	exec(t, pool, "create table public.schema_version (version int4 primary key); insert into public.schema_version values (3)")
 	opts := migrate.Options{Schema: "public"}
+	require.ErrorContains(t, upError(t, pool, opts), "is the schema shared with another application?")
+	require.Equal(t, 3, count(t, pool, "select version from public.schema_version"))
+	exec(t, pool, "update public.schema_version set version = %d", schema.Version)
 	for _, err := range []error{upError(t, pool, opts), migrate.Validate(t.Context(), pool, opts)} {
 		require.ErrorIs(t, err, migrate.ErrSchema)
 		require.ErrorContains(t, err, "is the schema shared with another application?")
