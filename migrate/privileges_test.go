@@ -21,9 +21,9 @@ func TestSystemUpgradeGivesUsersOnlyToRolesThatNeedThem(t *testing.T) {
 	for grants, tables := range map[string]int{
 		"grant select on notifyq.suppressions to %[1]s":                                                           0,
 		"grant all on notifyq.suppressions to %[1]s; grant select on notifyq.notifications to %[1]s":              0,
-		"grant select on all tables in schema notifyq to %[1]s":                                                   5,
-		"grant insert, update, delete on all tables in schema notifyq to %[1]s":                                   5,
-		"grant select on notifyq.suppressions to %[1]s; alter default privileges grant select on tables to %[1]s": 5,
+		"grant select on all tables in schema notifyq to %[1]s":                                                   6,
+		"grant insert, update, delete on all tables in schema notifyq to %[1]s":                                   6,
+		"grant select on notifyq.suppressions to %[1]s; alter default privileges grant select on tables to %[1]s": 6,
 	} {
 		tx, err := admin.Begin(t.Context())
 		require.NoError(t, err)

@@ -29,7 +29,9 @@ type module struct {
 }
 
 var componentModule = sync.OnceValue(func() module {
-	plain := []byte(strings.Replace(componentJS, "/* component.css */", componentCSS, 1))
+	// No string in the script spans lines, so its indentation and comment lines can go.
+	script := regexp.MustCompile(`(?m)^\t*(//.*\n)?`).ReplaceAllString(componentJS, "")
+	plain := []byte(strings.Replace(script, "/* component.css */", componentCSS, 1))
 	var compressed bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&compressed, gzip.BestCompression) // the level is valid, and a buffer cannot fail
 	_, _ = w.Write(plain)

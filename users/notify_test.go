@@ -112,7 +112,7 @@ func TestNotifyWithoutTemplates(t *testing.T) {
 			users.Inbox: []byte(item), push: []byte(` {"body":"hi" } `),
 		}}
 	}
-	for _, item := range []string{`{}`, `{"title":1}`, `{"title":"a","url":"JavaScript:x"}`, `{"title":"` + strings.Repeat("x", 16<<10) + `"}`} {
+	for _, item := range []string{`{}`, `{"title":1}`, `{"title":"a","url":"JavaScript:x"}`, `{"title":"a","url":"/` + strings.Repeat("x", 16<<10) + `"}`} {
 		_, err = a.Notify(ctx, notice(item))
 		requireInvalid(t, "Extra[INBOX]", err)
 	}

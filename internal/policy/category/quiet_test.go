@@ -82,7 +82,7 @@ func TestJobDoesNotPassJustBeforeQuietHours(t *testing.T) {
 	t.Parallel()
 	p := Policy{Rules: Rules{TimeZone: "UTC", QuietHours: []Period{{From: 21 * 60, Until: 8 * 60}}}}
 	start := time.Date(2027, 1, 1, 21, 0, 0, 0, time.UTC)
-	v, err := p.verdict(&store.Claimed{}, start.Add(-presend.MaxAge))
+	v, err := p.verdict(&store.Claimed{}, presend.QuietHours{}, start.Add(-presend.MaxAge))
 	require.NoError(t, err)
 	require.Equal(t, 11*time.Hour, v.Until.Sub(start))
 }
