@@ -335,13 +335,22 @@ func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, re
 }
 
 const (
-	// It selects the items that wait for the user's digests, and the jobs that wait for the user's quiet hours.
+	// It selects the items that wait for the user's digests, the jobs that wait for the user's quiet hours, and those jobs'
+	// fallbacks. The last column is when each may be due.
 	waitingForUserSQL = `
-select n.id::text, lower(n.category), n.channel, coalesce(q.waits_for, ''), greatest(n.scheduled_at, statement_timestamp())
-  from (select n.* from @notifications n where n.user_id = $2 and n.tenant = $1 and n.category is not null offset 0) n
- cross join lateral (select q.waits_for from @notification_queue q where q.id = n.id and q.status + 0 = 0 offset 0) q
- where q.waits_for is null and n.digest_window_us is not null and n.digest_key = $3::text
-    or starts_with(q.waits_for, $4::text) and split_part(q.waits_for, ' ', 3) = $5::text`
+with waiting as materialized (
+    select n.id, n.category, n.channel, n.scheduled_at, n.fallback_after_us, coalesce(n.shared_primaries, array[n.fallback_for]) as primaries,
+           q.waits_for, q.waits_for is null and n.digest_window_us is not null and n.digest_key = $3::text as for_digest,
+           starts_with(q.waits_for, $4::text) and split_part(q.waits_for, ' ', 3) = $5::text as for_quiet
+      from (select n.* from @notifications n where n.user_id = $2 and n.tenant = $1 and n.category is not null offset 0) n
+     cross join lateral (select q.waits_for from @notification_queue q where q.id = n.id and q.status + 0 = 0 offset 0) q
+)
+select w.id::text, lower(w.category), w.channel, coalesce(w.waits_for, ''),
+       greatest(w.scheduled_at, statement_timestamp()) + case when f.follows then w.fallback_after_us else 0 end * interval '1 microsecond'
+  from waiting w
+ cross join lateral (select w.fallback_after_us > 0 and (w.waits_for = $6::text or w.for_quiet)
+                            and w.primaries && array(select p.id from waiting p where p.for_quiet) as follows offset 0) f
+ where w.for_digest or w.for_quiet or f.follows`
 
 	// A locked job is being sent or cancelled.
 	advanceJobsSQL = `
@@ -369,7 +378,8 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 	var s subject
 	var earliest pgtype.Timestamptz
 	targets := []any{&job, &s.category, (*string)(&s.channel), &waitsFor, &earliest}
-	err = c.query(ctx, q, waitingForUserSQL, []any{c.tenant, id, store.ChosenDigestKey, store.WaitsForCategory, policy.WaitUser}, targets, func() error {
+	args := []any{c.tenant, id, store.ChosenDigestKey, store.WaitsForCategory, policy.WaitUser, store.WaitsForFallback}
+	err = c.query(ctx, q, waitingForUserSQL, args, targets, func() error {
 		i := slices.IndexFunc(changes, func(ch timingChange) bool {
 			return waitsFor != "" && ch.category == "" || waitsFor == "" && ch.category == s.category && covers(ch.channel, s.channel)
 		})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -334,6 +335,52 @@ func TestAFallbackStillFollowsAFailureAfterQuietHours(t *testing.T) {
 	require.Equal(t, []string{annMail + " [a]"}, a.runAt("Tue 07:01"))
 	require.Empty(t, a.runAt("Tue 07:04"))
 	require.Equal(t, []string{annPhone + " [a]"}, a.runAt("Tue 07:06"))
+}
+
+// newBusyApp has an email that waits for ann's quiet hours and then fails for an hour. Its fallback is an SMS after 15 minutes.
+func newBusyApp(t *testing.T, clock string) (a *app, fallback uuid.UUID) {
+	t.Helper()
+	a = newTimedApp(t, users.Via{Channel: email, Fallback: sms, FallbackAfter: 15 * time.Minute, OfferQuietHours: true})
+	a.provider.Answer = func(d notifyq.Delivery) (notifyq.Receipt, error) {
+		if d.Channel == email {
+			return notifyq.Receipt{}, notifyq.RetryAfter(errors.New("busy"), time.Hour)
+		}
+		return notifyq.Receipt{}, nil
+	}
+	a.chooseQuiet("ann", night)
+	a.runAt(clock)
+	primary := a.notify(news("a", "ann")).Jobs[0]
+	require.Empty(t, a.run(0))
+	return a, a.job(primary).FallbackID
+}
+
+func TestAFallbacksDeadlineCountsFromTheEndOfQuietHours(t *testing.T) {
+	t.Parallel()
+	a, _ := newBusyApp(t, "Tue 06:50")
+	require.Equal(t, []string{annMail + " [a]"}, a.runAt("Tue 07:01"))
+	require.Empty(t, a.runAt("Tue 07:06"))
+	require.Empty(t, a.runAt("Tue 07:14"))
+	require.Equal(t, []string{annPhone + " [a]"}, a.runAt("Tue 07:17"))
+}
+
+func TestSendNowEndsAFallbacksWaitAfterQuietHours(t *testing.T) {
+	t.Parallel()
+	a, fallback := newBusyApp(t, "Tue 06:50")
+	require.Equal(t, []string{annMail + " [a]"}, a.runAt("Tue 07:01"))
+	require.Empty(t, a.runAt("Tue 07:06"))
+	_, err := a.queue.SendNow(t.Context(), fallback, op)
+	require.NoError(t, err)
+	require.Equal(t, []string{annPhone + " [a]"}, a.run(0))
+}
+
+func TestRemovingQuietHoursAdvancesTheFallback(t *testing.T) {
+	t.Parallel()
+	a, _ := newBusyApp(t, "Mon 23:00")
+	require.Empty(t, a.runAt("Mon 23:30"))
+	a.chooseQuiet("ann", users.QuietHours{})
+	require.Equal(t, []string{annMail + " [a]"}, a.run(0))
+	require.Empty(t, a.runAt("Mon 23:44"))
+	require.Equal(t, []string{annPhone + " [a]"}, a.runAt("Mon 23:46"))
 }
 
 func TestShorterQuietHoursReleaseWaitingJobs(t *testing.T) {

@@ -136,7 +136,7 @@ type FallbackVerdict struct {
 
 // Primary describes a fallback's primary for the pre-send checks.
 type Primary struct {
-	Claimed // only the ID, the tenant, the channel, the recipient and the payload
+	Claimed // only the ID, the tenant, the channel, the recipient, the payload, ExpiresIn and TriedFor
 
 	queued   bool
 	WaitsFor string
@@ -159,7 +159,7 @@ select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
                     select`+coveringStatesSQL("n.channel")+`
                        and (c.paused_at is not null or c.channel = n.channel and c.doubted_at is not null) offset 0), false),
        n.channel in (select unnest(w.channels) from @workers w where w.gone_at is null),
-       {due_in}, {expires_in}, -{lateness}, coalesce(own.fallback_after_us, {lateness} - {scheduled})
+       {due_in}, {expires_in}, -{lateness}, coalesce(own.fallback_after_us, {lateness} - {scheduled}), -{tried_since}
   from unnest($1::uuid[]) x (id)
   join @notifications own on own.id = any(array[x.id])
  cross join lateral (select case when own.fallback_after_us is null then coalesce(f.refunded_until, f.next_attempt_at) else f.deadline_at end as deadline
@@ -167,7 +167,7 @@ select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
   join @notifications n on n.id = any(coalesce(own.shared_primaries, array[own.fallback_for]))
   left join @notification_queue q on q.id = any(array[n.id])`,
 	"{due_in}", microsUntil("q.next_attempt_at"), "{expires_in}", microsUntil("q.expires_at"), "{lateness}", microsUntil("f.deadline"),
-	"{scheduled}", microsUntil("greatest(own.scheduled_at, own.created_at)"))
+	"{tried_since}", microsUntil("q.tried_since"), "{scheduled}", microsUntil("greatest(own.scheduled_at, own.created_at)"))
 
 // microsUntil returns an expression for the time until a column's value, which is 0 if that is NULL or infinite.
 func microsUntil(column string) string {
@@ -175,13 +175,14 @@ func microsUntil(column string) string {
 }
 
 func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, p Primary, err error) {
-	var dueIn, expiresIn, lateness, after int64
+	var dueIn, expiresIn, lateness, after, triedFor int64
 	err = row.Scan(&fallback, &p.ID, &p.Tenant, &p.Channel, &p.Recipient, &p.RecipientKey, &p.Payload, &p.queued, &p.WaitsFor, &p.Untried, &p.Served,
-		&dueIn, &expiresIn, &lateness, &after)
+		&dueIn, &expiresIn, &lateness, &after, &triedFor)
 	p.DueIn = fromMicros(dueIn)
 	p.ExpiresIn = fromMicros(expiresIn)
 	p.Lateness = fromMicros(lateness)
 	p.After = fromMicros(after)
+	p.TriedFor = fromMicros(triedFor)
 	return fallback, p, err
 }
 

@@ -5507,7 +5507,7 @@ select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
                     select from "notifyq".channel_states c where c.channel between split_part(n.channel, '.', 1) and n.channel and starts_with(n.channel || '.', c.channel || '.')
                        and (c.paused_at is not null or c.channel = n.channel and c.doubted_at is not null) offset 0), false),
        n.channel in (select unnest(w.channels) from "notifyq".workers w where w.gone_at is null),
-       case when isfinite(q.next_attempt_at) then (extract(epoch from q.next_attempt_at - statement_timestamp()) * 1000000)::bigint else 0 end, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - statement_timestamp()) * 1000000)::bigint else 0 end, -case when isfinite(f.deadline) then (extract(epoch from f.deadline - statement_timestamp()) * 1000000)::bigint else 0 end, coalesce(own.fallback_after_us, case when isfinite(f.deadline) then (extract(epoch from f.deadline - statement_timestamp()) * 1000000)::bigint else 0 end - case when isfinite(greatest(own.scheduled_at, own.created_at)) then (extract(epoch from greatest(own.scheduled_at, own.created_at) - statement_timestamp()) * 1000000)::bigint else 0 end)
+       case when isfinite(q.next_attempt_at) then (extract(epoch from q.next_attempt_at - statement_timestamp()) * 1000000)::bigint else 0 end, case when isfinite(q.expires_at) then (extract(epoch from q.expires_at - statement_timestamp()) * 1000000)::bigint else 0 end, -case when isfinite(f.deadline) then (extract(epoch from f.deadline - statement_timestamp()) * 1000000)::bigint else 0 end, coalesce(own.fallback_after_us, case when isfinite(f.deadline) then (extract(epoch from f.deadline - statement_timestamp()) * 1000000)::bigint else 0 end - case when isfinite(greatest(own.scheduled_at, own.created_at)) then (extract(epoch from greatest(own.scheduled_at, own.created_at) - statement_timestamp()) * 1000000)::bigint else 0 end), -case when isfinite(q.tried_since) then (extract(epoch from q.tried_since - statement_timestamp()) * 1000000)::bigint else 0 end
   from unnest($1::uuid[]) x (id)
   join "notifyq".notifications own on own.id = any(array[x.id])
  cross join lateral (select case when own.fallback_after_us is null then coalesce(f.refunded_until, f.next_attempt_at) else f.deadline_at end as deadline
@@ -9902,8 +9902,16 @@ select u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, 
               order by c.registered_at desc, c.channel) from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing;
 
 -- name: users.waitingForUserSQL
-select n.id::text, lower(n.category), n.channel, coalesce(q.waits_for, ''), greatest(n.scheduled_at, statement_timestamp())
-  from (select n.* from "notifyq".notifications n where n.user_id = $2 and n.tenant = $1 and n.category is not null offset 0) n
- cross join lateral (select q.waits_for from "notifyq".notification_queue q where q.id = n.id and q.status + 0 = 0 offset 0) q
- where q.waits_for is null and n.digest_window_us is not null and n.digest_key = $3::text
-    or starts_with(q.waits_for, $4::text) and split_part(q.waits_for, ' ', 3) = $5::text;
+with waiting as materialized (
+    select n.id, n.category, n.channel, n.scheduled_at, n.fallback_after_us, coalesce(n.shared_primaries, array[n.fallback_for]) as primaries,
+           q.waits_for, q.waits_for is null and n.digest_window_us is not null and n.digest_key = $3::text as for_digest,
+           starts_with(q.waits_for, $4::text) and split_part(q.waits_for, ' ', 3) = $5::text as for_quiet
+      from (select n.* from "notifyq".notifications n where n.user_id = $2 and n.tenant = $1 and n.category is not null offset 0) n
+     cross join lateral (select q.waits_for from "notifyq".notification_queue q where q.id = n.id and q.status + 0 = 0 offset 0) q
+)
+select w.id::text, lower(w.category), w.channel, coalesce(w.waits_for, ''),
+       greatest(w.scheduled_at, statement_timestamp()) + case when f.follows then w.fallback_after_us else 0 end * interval '1 microsecond'
+  from waiting w
+ cross join lateral (select w.fallback_after_us > 0 and (w.waits_for = $6::text or w.for_quiet)
+                            and w.primaries && array(select p.id from waiting p where p.for_quiet) as follows offset 0) f
+ where w.for_digest or w.for_quiet or f.follows;

@@ -130,7 +130,7 @@ func (c QuietCheck) Decide(ctx context.Context, now time.Time, jobs []*presend.J
 	var ids []uuid.UUID
 	var pairs []pair
 	for _, j := range jobs {
-		if j.Resolved != nil && j.Resolved.QuietHours != (presend.QuietHours{}) {
+		if hasUsersQuietHours(j) {
 			ids, pairs = append(ids, j.ID), append(pairs, pair{Job: j})
 		}
 	}
@@ -147,15 +147,31 @@ func (c QuietCheck) Decide(ctx context.Context, now time.Time, jobs []*presend.J
 	return applyUsersQuietHours(ctx, now, pairs)
 }
 
+func hasUsersQuietHours(j *presend.Job) bool {
+	return j.Resolved != nil && j.Resolved.QuietHours != (presend.QuietHours{})
+}
+
 // applyUsersQuietHours gives a primary its whole time after its user's quiet hours, so that the choice causes no fallback.
 func applyUsersQuietHours(_ context.Context, _ time.Time, pairs []pair) error {
 	for _, p := range pairs {
-		waited := category.ParseWait(p.Primary.WaitsFor).Reason == category.WaitUser
-		if waited && !p.Unused && p.FallbackVerdict.Displaces && p.Primary.DueIn+p.Primary.After > 0 {
+		waits := category.ParseWait(p.Primary.WaitsFor).Reason == category.WaitUser
+		switch {
+		case p.Unused || !p.FallbackVerdict.Displaces:
+		case waits && p.Primary.DueIn+p.Primary.After > 0:
 			p.Verdict = wait(p.grace(p.Primary.DueIn))
+		case hasUsersQuietHours(p.Job) && p.startedLate():
+			p.Verdict = wait(p.grace(-p.Primary.TriedFor))
 		}
 	}
 	return nil
+}
+
+// startedLate reports whether the primary has been tried for less than After, and the fallback can wait for the rest. An attempt
+// erases why its job has waited, so this is the only trace of quiet hours that ended before the deadline.
+func (p pair) startedLate() bool {
+	left := p.Primary.After - p.Primary.TriedFor
+	hasDeadline := p.Primary.Lateness > 0 // SendNow removes it
+	return hasDeadline && p.Primary.TriedFor > 0 && left > lateAfter && (p.ExpiresIn == 0 || left <= p.ExpiresIn/2)
 }
 
 // applyLimits defers a fallback while its primary waits for a category limit on all channels. The fallback's address would
