@@ -122,6 +122,9 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if err := f.loadExpiry(ctx); err != nil {
 		return err
 	}
+	if err := f.loadQuietPeriods(ctx); err != nil {
+		return err
+	}
 	for _, a := range f.fresh {
 		if err := f.plan(a); err != nil {
 			return err

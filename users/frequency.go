@@ -6,6 +6,7 @@ package users
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"maps"
 	"math"
 	"slices"
@@ -67,6 +68,7 @@ type chosenDigests struct {
 	advanced time.Duration // by notifyqtest
 	room     int           // for items in the tenant's backlog
 	joins    map[shapeKey]bool
+	quiet    []policy.Period // the category's, if the notice expires
 }
 
 // loadFrequencies reads nothing unless the category offers digests, and little unless somebody has chosen one.
@@ -113,29 +115,60 @@ func (f *fanOut) roomForItems(ctx context.Context, wanted int) (int, error) {
 	return l.Room - l.Reserve - (limits.Backlog-l.Reserve+1)/2, err
 }
 
+// An override replaces the default's quiet hours.
+const quietPeriodsSQL = `
+select coalesce(p.rules ->> 'quietHours', '[]') from @category_policies p
+ where p.override = any(array[false, true]) and p.tenant = any(array['', $1::text]) and p.category = $2 and (not p.override or p.tenant = $1)
+ order by p.override desc limit 1`
+
+// loadQuietPeriods reads the category's quiet hours, if an item could expire in them. It must follow loadExpiry.
+func (f *fanOut) loadQuietPeriods(ctx context.Context) error {
+	if f.digests.timings == nil || f.expireAfter == 0 && f.n.ExpiresAt.IsZero() {
+		return nil
+	}
+	var periods string
+	return f.c.query(ctx, f.q, quietPeriodsSQL, []any{f.c.tenant, f.n.Category}, []any{&periods}, func() error {
+		_ = json.Unmarshal([]byte(periods), &f.digests.quiet) // a malformed policy holds its jobs, but refuses none
+		return nil
+	})
+}
+
+// opening returns when quiet hours let a job's digest go, if that is due at end.
+func (d *chosenDigests) opening(j *plannedJob, end time.Time) time.Time {
+	var periods []policy.Period
+	for _, p := range d.quiet {
+		if p.Channel == "" || covers(notifyq.Channel(p.Channel), j.contact.channel) {
+			p.Channel = ""
+			periods = append(periods, p)
+		}
+	}
+	if j.via.OfferQuietHours {
+		if both, ok := policy.Opening(append(periods, policy.Daily(d.timings[j.to.ref].quiet)), "", end); ok {
+			return both
+		}
+	}
+	opening, _ := policy.Opening(periods, "", end)
+	return opening
+}
+
 // sendingTime is allowed for all the digests of an hour to be sent.
 const sendingTime = time.Hour
 
 // chosenWindow returns how long a job that is due at the given time waits for its user's digest, or zero if it does not.
 func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
 	a, d := j.to, &f.digests
-	chosen := d.timings[a.ref]
-	frequency := chosen.frequency(f.n.Category, j.via.Channel)
+	frequency := d.timings[a.ref].frequency(f.n.Category, j.via.Channel)
 	at, offered := parseDigestTime(j.via.OfferDigestAt)
 	if frequency == Immediately || !offered || !f.canJoin(j) {
 		return 0
 	}
 	local := due.Add(d.advanced).In(zoneOf(cmp.Or(a.TimeZone, f.policyZone)))
 	end := at.next(frequency, local)
-	sent := end
-	if j.via.OfferQuietHours {
-		sent, _ = policy.Opening([]policy.Period{policy.Daily(chosen.quiet)}, "", end)
-	}
 	expiry := a.expiresAt
 	if f.expireAfter > 0 {
 		expiry = due.Add(f.expireAfter)
 	}
-	if !expiry.IsZero() && expiry.Sub(due) < sent.Sub(local)+sendingTime {
+	if !expiry.IsZero() && expiry.Sub(due) < d.opening(j, end).Sub(local)+sendingTime {
 		return 0
 	}
 	if d.room <= 0 {

@@ -117,8 +117,18 @@ func TestANoticeThatCannotWaitIsSentNormally(t *testing.T) {
 		return func(_ *app, n *users.Notice) { n.Extra = map[notifyq.Channel]json.RawMessage{email: []byte(members)} }
 	}
 	for name, change := range map[string]func(*app, *users.Notice){
-		"expiry":     func(_ *app, n *users.Notice) { n.ExpiresAt = time.Now().Add(20*time.Hour + 30*time.Minute) },
-		"policy":     func(a *app, _ *users.Notice) { a.setPolicy(notifyq.Policy{ExpireAfter: 12 * time.Hour}) },
+		"expiry": func(_ *app, n *users.Notice) { n.ExpiresAt = time.Now().Add(20*time.Hour + 30*time.Minute) },
+		"policy": func(a *app, _ *users.Notice) { a.setPolicy(notifyq.Policy{ExpireAfter: 12 * time.Hour}) },
+		"quiet category": func(a *app, _ *users.Notice) {
+			quiet := []notifyq.QuietHours{{From: "00:00", Until: "24:00", Days: []time.Weekday{time.Tuesday}, Channel: email}}
+			a.setPolicy(notifyq.Policy{ExpireAfter: 30 * time.Hour, QuietHours: quiet, TimeZone: "UTC"})
+		},
+		"quiet tenant": func(a *app, n *users.Notice) {
+			n.ExpiresAt = time.Now().Add(23 * time.Hour)
+			a.setPolicy(notifyq.Policy{})
+			p := notifyq.Policy{QuietHours: []notifyq.QuietHours{{From: "21:00", Until: "11:30"}}, TimeZone: "UTC"}
+			require.NoError(a.t, a.queue.ForTenant("").Policies().Set(a.t.Context(), "news", p, op))
+		},
 		"large":      extra(`{"html":"` + strings.Repeat("x", 70_000) + `"}`),
 		"attachment": extra(`{"attachments":[{"filename":"a.txt","content":"SGk="}]}`),
 		"copy":       extra(`{"cc":["boss@example.com"]}`),

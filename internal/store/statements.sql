@@ -9560,6 +9560,11 @@ select $1::text, x.id, x.name, x.locale, x.zone, x.ref::uuid, decode(x.secret, '
 on conflict (tenant, id) do update set name = excluded.name, locale = excluded.locale, time_zone = excluded.time_zone where not u.erasing
 returning u.id, u.ref;
 
+-- name: users.quietPeriodsSQL
+select coalesce(p.rules ->> 'quietHours', '[]') from "notifyq".category_policies p
+ where p.override = any(array[false, true]) and p.tenant = any(array['', $1::text]) and p.category = $2 and (not p.override or p.tenant = $1)
+ order by p.override desc limit 1;
+
 -- name: users.recordNoticesSQL
 insert into "notifyq".user_notices (tenant, category, fingerprint, key, group_name, ref, id, created_at, due_at, content, scheduled_content, sensitive_hash, channels,
                            stored_at, expires_at)
