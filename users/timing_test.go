@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
@@ -209,6 +211,23 @@ func TestAChangeOfFrequencyWaitsForAnOpenNotice(t *testing.T) {
 	require.NoError(t, tx.Commit(t.Context()))
 	require.NoError(t, <-changed)
 	require.Equal(t, []string{annMail + " [a]"}, a.run(0))
+}
+
+func TestAnOldSnapshotDoesNotApplyAnOldFrequency(t *testing.T) {
+	t.Parallel()
+	if dbtest.OnCitus(t) {
+		t.Skip("Citus does not keep a snapshot")
+	}
+	a := newTimedApp(t, offersDigests)
+	a.choose("ann", email, users.Weekly)
+	tx := a.begin()
+	_, err := tx.Exec(t.Context(), "set transaction isolation level repeatable read; select 1")
+	require.NoError(t, err)
+	_, err = a.In(tx).Notify(t.Context(), news("a", "bob"))
+	require.NoError(t, err)
+	a.choose("ann", email, users.Immediately)
+	_, err = a.In(tx).Notify(t.Context(), news("b", "ann"))
+	require.Equal(t, "40001", store.Code(err), err)
 }
 
 func TestADigestFollowsReadsRetractionsAndOptOuts(t *testing.T) {

@@ -9532,6 +9532,12 @@ select j.id, j.fallback_for is not null
 -- name: users.oneUserSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id = $2;
 
+-- name: users.probeFrequenciesSQL
+select true from unnest($2::text[], $3::text[]) u (tenant, ref)
+ cross join lateral (select from "notifyq".user_timings t
+                      where t.tenant = u.tenant and t.ref = u.ref::uuid and t.category = $1::text and t.frequency <> 'immediately'
+                        for share) t;
+
 -- name: users.probeSavepointSQL
 savepoint notifyq_marks;
 
