@@ -459,6 +459,18 @@ func TestSupportSeesTheChoiceAndItsEnd(t *testing.T) {
 	require.Equal(t, "daily", p.Preferences[0].Frequency)
 }
 
+func TestSupportIsNotToldOfADigestThatTheUserHasGivenUp(t *testing.T) {
+	t.Parallel()
+	a := newTimedApp(t, offersDigests)
+	a.choose("ann", email, users.Weekly)
+	later := news("later", "ann")
+	later.SendAt = time.Now().Add(time.Hour)
+	job := a.notify(later).Jobs[0]
+	require.Contains(t, a.cause(job, notifyq.CauseUserTiming), "weekly digest")
+	a.choose("ann", email, users.Immediately)
+	require.NotEmpty(t, a.cause(job, notifyq.CauseDigestWindow))
+}
+
 func TestTimingOutlivesPutAndEndsWithErasure(t *testing.T) {
 	t.Parallel()
 	a := newTimedApp(t, offersDigests, offersQuiet)

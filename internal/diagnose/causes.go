@@ -331,7 +331,7 @@ func describeQuietHours(s *jobState) Cause {
 
 func describeUserTiming(s *jobState) Cause {
 	if s.Job.WaitsFor == "" {
-		return s.untilNextAttempt("The user has chosen a daily or weekly digest. The job waits for it until")
+		return s.untilNextAttempt("The user has chosen a daily or weekly digest. The window ends no later than")
 	}
 	return s.untilNextAttempt("The user has chosen quiet hours. " + s.deferredUntil())
 }

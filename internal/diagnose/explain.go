@@ -256,7 +256,7 @@ func (s *jobState) notDueCode() CauseCode {
 	switch job, code := &s.Job, waitCode(s.Job.WaitsFor); {
 	case code != "":
 		return code
-	case job.DigestWindow > 0 && job.DigestKey == store.ChosenDigestKey && job.WaitsFor == "":
+	case job.DigestWindow > 0 && job.DigestKey == store.ChosenDigestKey && job.WaitsFor == "" && job.NextAttemptAt.After(job.ScheduledAt):
 		return CauseUserTiming
 	case job.DigestWindow > 0:
 		return CauseDigestWindow
