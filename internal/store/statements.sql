@@ -22,6 +22,10 @@ select pg_catalog.current_database(), current_user::text, n.oid is not null,
 		  left join pg_catalog.pg_namespace n on n.nspname = $1
 		 where d.datname = pg_catalog.current_database();
 
+-- name: migrate.checkOwnVersion.sql
+select exists (select from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+		                where n.nspname = $1 and c.relname = $2);
+
 -- name: migrate.checkServer.sql
 select pg_catalog.current_setting('server_version_num')::int, s.setting
 		  from pg_catalog.pg_settings s where s.name = 'lock_timeout';
