@@ -87,7 +87,10 @@ func (r *runner) checkFrequency(req *request, j *notifyq.Job) error {
 		!now.essentialCategory(j.Category) && !j.Sensitive && req.text("priority") != "high"
 	if !req.has("chosen") {
 		limited := r.ever(func(s settings) bool { return s.all("backlog") != nil || s.find("defaults").exists() })
-		if wanted && j.ExpiresAt.IsZero() && !limited {
+		expires := !j.ExpiresAt.IsZero() || slices.ContainsFunc(now.all("policy"), func(p step) bool {
+			return p.text("category") == j.Category && p.has("expire-after")
+		})
+		if wanted && !expires && !limited {
 			return fmt.Errorf("%s does not wait for its %s digest", req.key, every)
 		}
 		return nil
