@@ -194,7 +194,7 @@ func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
 // personalBytes is the most that a user's name and subscription add to a payload.
 const personalBytes = 8 << 10
 
-// canJoin reports whether the job can be an item, and loses nothing but its layout in a digest.
+// canJoin reports whether the job can be an item, without losing its other recipients or its files.
 func (f *fanOut) canJoin(j *plannedJob) bool {
 	p, u := &f.payloads, &j.to.User
 	key := shapeKey{channel: j.contact.channel, locale: u.Locale}

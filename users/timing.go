@@ -202,7 +202,8 @@ func (c *Client) timing(ctx context.Context, id string) (t offeredTiming, err er
 // SetTiming stores up to 1,600 frequencies and the quiet hours, all or none, and returns the user's whole timing. It keeps what
 // change omits, and turns no channel on or off. Each choice must be offered by a category that is not essential.
 //
-// Waiting jobs are sent sooner if the change allows that. It first waits for open transactions that have notified the user.
+// Waiting jobs are sent sooner if the change allows that. It first waits for open transactions that have notified the user, and
+// new notices for the user wait until its own transaction ends.
 func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timing, error) {
 	if err := c.checkID("ID", id); err != nil {
 		return Timing{}, err

@@ -572,3 +572,17 @@ func TestInvalidTimingChangesNothing(t *testing.T) {
 		requireInvalid(t, field, a.SetCategory(t.Context(), "news", users.Category{Via: []users.Via{via}}))
 	}
 }
+
+func TestACategoryLimitDelaysAChosenDigestInsteadOfDroppingIt(t *testing.T) {
+	t.Parallel()
+	a := newTimedApp(t, offersDigests)
+	a.setPolicy(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: 24 * time.Hour, Drop: true}}})
+	a.choose("ann", email, users.Daily)
+	a.notify(news("a", "ann"))
+	urgent := news("urgent", "ann")
+	urgent.Priority = notifyq.PriorityHigh
+	a.notify(urgent)
+	require.Equal(t, []string{annMail + " [urgent]"}, a.runAt("Mon 15:00"))
+	require.Empty(t, a.runAt("Tue 08:01"))
+	require.Equal(t, []string{annMail + " [a]"}, a.runAt("Tue 15:05"))
+}

@@ -62,7 +62,8 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) (
 	for _, j := range jobs {
 		if j.DigestWindow > 0 {
 			items = append(items, j)
-		} else {
+		}
+		if j.DigestWindow == 0 || j.DigestKey == store.ChosenDigestKey { // a user's choice must not lose a week's items
 			j.Quota = withoutDrop(j.Quota)
 		}
 	}
