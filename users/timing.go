@@ -308,16 +308,19 @@ func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
 	return changes, nil
 }
 
-// $3 is the time of a replayed event, which does not replace a newer choice.
-const storeTimingSQL = `
+const (
+	// $3 is the time of a replayed event, or empty.
+	upsertTimingSQL = `
 insert into @user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_from, quiet_until)
 select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_from, '')::smallint, nullif(x.quiet_until, '')::smallint
   from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
           from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_from, quiet_until) offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until
- where $3::text = '' or t.changed_at < excluded.changed_at
-returning true`
+   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until`
+
+	storeTimingSQL  = upsertTimingSQL + ` returning true`
+	replayTimingSQL = upsertTimingSQL + ` where t.changed_at < excluded.changed_at returning true`
+)
 
 // storeTiming stores the changes of a locked user, and reports whether any was newer than the stored choice.
 func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, ref uuid.UUID, changes []timingChange, at string) (stored bool, _ error) {
@@ -329,7 +332,11 @@ func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, re
 		}
 		rows.add(ch.category, string(ch.channel), string(ch.frequency), from, until)
 	}
-	if err := c.query(ctx, q, storeTimingSQL, rows.args(c.tenant, ref, at), []any{&stored}, nil); err != nil || !stored {
+	sql := storeTimingSQL
+	if at != "" {
+		sql = replayTimingSQL
+	}
+	if err := c.query(ctx, q, sql, rows.args(c.tenant, ref, at), []any{&stored}, nil); err != nil || !stored {
 		return false, err
 	}
 	return true, c.advanceWaitingJobs(ctx, q, id, ref, changes)

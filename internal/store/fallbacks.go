@@ -62,19 +62,22 @@ func (f *fallbackRow) sensitivePayload() string {
 var addFallbacksSQL = register(`
 with queued as (
     update @notification_queue q set on_ambiguous = q.on_ambiguous | 2
-      from (select {unnested}) f
+      from (select f.*, (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
+              from (select {unnested}) f offset 0) f
      where q.id = any(array[f.job])
-    returning f.*, q.next_attempt_at, q.subqueue,
-              (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
-), fallbacks as (
+    returning f.*, q.next_attempt_at, q.subqueue
+), primaries as (
     update @notifications p set on_ambiguous = p.on_ambiguous | 2, fallback_id = f.id
       from queued f
      where p.id = any(array[f.job])
     returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
-              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at,
-              least(f.next_attempt_at + coalesce(nullif(f.after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at) as deadline,
+              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
               (p.on_ambiguous & 3) + case when f.packed then {packed} else 0 end
               + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
+), fallbacks as materialized (
+    select p.*, least(p.next_attempt_at + coalesce(nullif(p.after_us, 0) * interval '1 microsecond', interval '8760 hours'),
+                      p.primary_expires_at) as deadline
+      from primaries p
 ), stored as (
     insert into @notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
                                 priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,

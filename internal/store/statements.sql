@@ -174,19 +174,22 @@ insert into "notifyq".notifyqtest_advances values ($1);
 -- name: store.addFallbacksSQL
 with queued as (
     update "notifyq".notification_queue q set on_ambiguous = q.on_ambiguous | 2
-      from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry) f
+      from (select f.*, (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
+              from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry) f offset 0) f
      where q.id = any(array[f.job])
-    returning f.*, q.next_attempt_at, q.subqueue,
-              (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
-), fallbacks as (
+    returning f.*, q.next_attempt_at, q.subqueue
+), primaries as (
     update "notifyq".notifications p set on_ambiguous = p.on_ambiguous | 2, fallback_id = f.id
       from queued f
      where p.id = any(array[f.job])
     returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
-              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at,
-              least(f.next_attempt_at + coalesce(nullif(f.after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at) as deadline,
+              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
               (p.on_ambiguous & 3) + case when f.packed then 4 else 0 end
               + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
+), fallbacks as materialized (
+    select p.*, least(p.next_attempt_at + coalesce(nullif(p.after_us, 0) * interval '1 microsecond', interval '8760 hours'),
+                      p.primary_expires_at) as deadline
+      from primaries p
 ), stored as (
     insert into "notifyq".notifications (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload,
                                 priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy,
@@ -207,19 +210,22 @@ select job, id from fallbacks;
 -- name: store.addFallbacksSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), queued as (
     update "notifyq".notification_queue q set on_ambiguous = q.on_ambiguous | 2
-      from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry) f
+      from (select f.*, (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
+              from (select unnest($1::uuid[]) as job, unnest($2::bigint[]) as after_us, unnest($3::text[]) as channel, unnest($4::text[]) as recipient, unnest($5::text[]) as recipient_key, unnest($6::text[]) as payload, unnest($7::text[]) as sensitive_payload, unnest($8::boolean[]) as packed, unnest($9::boolean[]) as templated, unnest($10::timestamptz[]) as expiry) f offset 0) f
      where q.id = any(array[f.job])
-    returning f.*, q.next_attempt_at, q.subqueue,
-              (left(f.job::text, 24) || lpad(to_hex(('x' || right(f.job::text, 12))::bit(48)::bigint + 1), 12, '0'))::uuid as id
-), fallbacks as (
+    returning f.*, q.next_attempt_at, q.subqueue
+), primaries as (
     update "notifyq".notifications p set on_ambiguous = p.on_ambiguous | 2, fallback_id = f.id
       from queued f
      where p.id = any(array[f.job])
     returning f.*, p.tenant, p.priority, p.scheduled_at, p.max_attempts, p.trace_context, p.created_at, p.group_name, p.category,
-              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at,
-              least(f.next_attempt_at + coalesce(nullif(f.after_us, 0) * interval '1 microsecond', interval '8760 hours'), p.expires_at) as deadline,
+              p.time_zone, p.sensitive, p.user_id, coalesce(f.expiry, p.expires_at) as expires_at, p.expires_at as primary_expires_at,
               (p.on_ambiguous & 3) + case when f.packed then 4 else 0 end
               + case when p.user_id is null and f.templated is null then 0 when f.packed then 8 else -8 end as flags
+), fallbacks as materialized (
+    select p.*, least(p.next_attempt_at + coalesce(nullif(p.after_us, 0) * interval '1 microsecond', interval '8760 hours'),
+                      p.primary_expires_at) as deadline
+      from primaries p
 ), stored_rows (id, tenant, idempotency_key, request_fingerprint, recipient, recipient_key, channel, payload, priority, scheduled_at, expires_at, max_attempts, on_ambiguous, trace_context, created_at, legacy, group_name, category, time_zone, sensitive, fallback_for, fallback_after_us, user_id, templated) as materialized (
     select * from (select id, tenant, 'fallback:' || job, decode('00', 'hex'), recipient, recipient_key, channel, payload::json,
            priority, scheduled_at, expires_at, max_attempts, flags, trace_context, created_at, null::boolean,
@@ -9662,6 +9668,14 @@ update "notifyq".user_contacts c set removed_at = $5::timestamptz, subscription 
  where c.tenant = $1 and c.ref = $2::uuid and c.channel = $3 and c.canonical = $4 and c.removed_at is null and c.registered_at < $5::timestamptz
 returning true;
 
+-- name: users.replayTimingSQL
+insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_from, quiet_until)
+select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_from, '')::smallint, nullif(x.quiet_until, '')::smallint
+  from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_from, quiet_until) offset 0) x
+on conflict (tenant, ref, category, channel) do update
+   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until where t.changed_at < excluded.changed_at returning true;
+
 -- name: users.replayWithdrawalSQL
 with found as materialized (
     select n.tenant, n.ref, n.key, n.due_at, coalesce(n.stored_at < $4::timestamptz, n.scheduled_content is not null or n.created_at < $4::timestamptz) and coalesce($5::text in ('', left(encode(sha256(convert_to(group_name, 'UTF8')), 'hex'), 32)), true) as named,
@@ -9821,9 +9835,7 @@ select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''),
   from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
           from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_from, quiet_until) offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until
- where $3::text = '' or t.changed_at < excluded.changed_at
-returning true;
+   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until returning true;
 
 -- name: users.storedUsersSQL
 select x.n, u.erasing, u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))
