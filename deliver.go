@@ -102,7 +102,7 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 
 // applyTarget copies the hook's result to r, and returns the name of an invalid field or "".
 func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
-	r.TimeZone, r.QuietHours = t.TimeZone, *core.Of(t)
+	r.TimeZone, r.QuietHours = t.TimeZone, *core.Of(&t.usersQuietHours)
 	if t.TimeZone != r.Job.TimeZone && t.TimeZone != "" && timing.Zone(t.TimeZone) == nil {
 		r.TimeZone, r.InvalidZone = r.Job.TimeZone, true
 	}
