@@ -30,12 +30,12 @@ func (g *generator) addTiming() {
 			first = i + 1
 		}
 	}
-	for i := range 8 {
+	for i := range 20 { // the first 14 precede all notices
 		u := g.users[g.IntN(len(g.users))]
 		frequency := fmt.Sprintf("frequency %v category=%s every=%s", u, g.pick(categories...), g.pick("daily", "daily", "weekly", "immediately"))
-		quiet := fmt.Sprintf("quiet-hours %v hours=%s", u, g.pick("11:30-13:30", "12:10-15:00", "20:30-22:30"))
+		quiet := fmt.Sprintf("quiet-hours %v hours=%s", u, g.pick("11:30-13:30", "12:10-15:00", "20:30-22:30", "11:30-22:30", "11:30-22:30"))
 		choice := g.pick(frequency, frequency, frequency, quiet, quiet, fmt.Sprintf("no-quiet-hours %v", u))
-		g.script = slices.Insert(g.script, first+i/5*g.IntN(len(g.script)-first+1), newStep("%s", choice))
+		g.script = slices.Insert(g.script, first+i/14*g.IntN(len(g.script)-first+1), newStep("%s", choice))
 	}
 }
 
