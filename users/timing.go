@@ -97,7 +97,7 @@ func (t chosenTiming) frequency(name string, channel notifyq.Channel) Frequency 
 }
 
 const timingsSQL = `
-select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet_from, 0)::int, coalesce(t.quiet_until, 0)::int
+select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet_start, 0)::int, coalesce(t.quiet_end, 0)::int
   from unnest($2::text[], $3::text[]) u (tenant, ref)
  cross join lateral (select * from @user_timings t where t.tenant = u.tenant and t.ref = u.ref::uuid offset 0) t
  where $1::text = '` + AllCategories + `' or t.category in ('', $1::text)`
@@ -311,12 +311,12 @@ func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
 const (
 	// $3 is the time of a replayed event, or empty.
 	upsertTimingSQL = `
-insert into @user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_from, quiet_until)
-select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_from, '')::smallint, nullif(x.quiet_until, '')::smallint
+insert into @user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_start, quiet_end)
+select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_start, '')::smallint, nullif(x.quiet_end, '')::smallint
   from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_from, quiet_until) offset 0) x
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end) offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until`
+   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_start = excluded.quiet_start, quiet_end = excluded.quiet_end`
 
 	storeTimingSQL  = upsertTimingSQL + ` returning true`
 	replayTimingSQL = upsertTimingSQL + ` where t.changed_at < excluded.changed_at returning true`

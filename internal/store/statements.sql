@@ -9669,12 +9669,12 @@ update "notifyq".user_contacts c set removed_at = $5::timestamptz, subscription 
 returning true;
 
 -- name: users.replayTimingSQL
-insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_from, quiet_until)
-select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_from, '')::smallint, nullif(x.quiet_until, '')::smallint
+insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_start, quiet_end)
+select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_start, '')::smallint, nullif(x.quiet_end, '')::smallint
   from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_from, quiet_until) offset 0) x
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end) offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until where t.changed_at < excluded.changed_at returning true;
+   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_start = excluded.quiet_start, quiet_end = excluded.quiet_end where t.changed_at < excluded.changed_at returning true;
 
 -- name: users.replayWithdrawalSQL
 with found as materialized (
@@ -9830,12 +9830,12 @@ on conflict (tenant, ref, category, channel) do update
 returning 1;
 
 -- name: users.storeTimingSQL
-insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_from, quiet_until)
-select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_from, '')::smallint, nullif(x.quiet_until, '')::smallint
+insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_start, quiet_end)
+select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_start, '')::smallint, nullif(x.quiet_end, '')::smallint
   from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_from, quiet_until) offset 0) x
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end) offset 0) x
 on conflict (tenant, ref, category, channel) do update
-   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_from = excluded.quiet_from, quiet_until = excluded.quiet_until returning true;
+   set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_start = excluded.quiet_start, quiet_end = excluded.quiet_end returning true;
 
 -- name: users.storedUsersSQL
 select x.n, u.erasing, u.name, u.locale, u.time_zone, array(select concat_ws(chr(9), c.channel, c.device::text, c.address, coalesce(c.subscription, ''))
@@ -9885,7 +9885,7 @@ select x.name, coalesce(nullif(u.time_zone, ''),
  where not exists (select from "notifyq".category_policies p where p.category = x.name and not p.override and p.tenant = '' and p.rules ->> 'essential' = 'true' offset 0);
 
 -- name: users.timingsSQL
-select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet_from, 0)::int, coalesce(t.quiet_until, 0)::int
+select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet_start, 0)::int, coalesce(t.quiet_end, 0)::int
   from unnest($2::text[], $3::text[]) u (tenant, ref)
  cross join lateral (select * from "notifyq".user_timings t where t.tenant = u.tenant and t.ref = u.ref::uuid offset 0) t
  where $1::text = '*' or t.category in ('', $1::text);

@@ -6,8 +6,8 @@
 create table if not exists {{.Schema}}.user_timings (
     ref         uuid        not null,
     changed_at  timestamptz not null,
-    quiet_from  smallint,
-    quiet_until smallint,
+    quiet_start smallint,
+    quiet_end   smallint,
     tenant      text collate "C" not null,
     category    text collate "C" not null,
     channel     text collate "C" not null,
