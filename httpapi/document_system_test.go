@@ -101,11 +101,13 @@ func (s *server) causeEveryEvent(t *testing.T, operator, tenant *inbox) {
 
 	people, err := users.New(s.db.Pool, client, users.Config{})
 	require.NoError(t, err)
-	require.NoError(t, people.SetCategory(ctx, "news", users.Category{Via: []users.Via{{Channel: notifyq.ChannelEmail}}}))
+	require.NoError(t, people.SetCategory(ctx, "news", users.Category{Via: []users.Via{{Channel: notifyq.ChannelEmail, OfferQuietHours: true}}}))
 	for _, name := range []string{"acme", "gone"} {
 		require.NoError(t, people.ForTenant(name).Put(ctx, users.User{ID: "ann"}))
 	}
 	_, err = people.ForTenant("acme").SetPreferences(ctx, "ann", users.Preference{Category: "news", Channel: notifyq.ChannelEmail})
+	require.NoError(t, err)
+	_, err = people.ForTenant("acme").SetTiming(ctx, "ann", users.Timing{QuietHours: &users.QuietHours{From: "22:00", Until: "07:00"}})
 	require.NoError(t, err)
 	require.NoError(t, people.ForTenant("acme").AddDevice(ctx, "ann", users.Device{Channel: notifyq.ChannelPush, Token: "phone"}))
 	_, err = people.ForTenant("acme").Retract(ctx, users.Retraction{Key: "comment"})
@@ -128,7 +130,7 @@ func TestSystemWebhookBodiesMatchTheDocument(t *testing.T) {
 	shared := slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return topic == notifyq.TopicWebhookTest })
 	private := []string{
 		notifyq.TopicSuppressionChanged, notifyq.TopicPreferenceChanged, notifyq.TopicRecipientErased, notifyq.TopicTenantPurged,
-		notifyq.TopicNoticeWithdrawn, notifyq.TopicContactChanged,
+		notifyq.TopicNoticeWithdrawn, notifyq.TopicContactChanged, notifyq.TopicTimingChanged,
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return slices.Contains(private, topic) })
 	defer func() { require.ElementsMatch(t, topics, slices.Collect(maps.Keys(tenant.await(t, topics...)))) }()

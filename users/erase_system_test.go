@@ -194,11 +194,12 @@ func TestSystemEraseRecipientRemovesTheContact(t *testing.T) {
 
 func TestSystemPurgeDeletesATenantsUsers(t *testing.T) {
 	t.Parallel()
-	a := newApp(t, users.Via{Channel: users.Inbox}, users.Via{Channel: email})
+	a := newApp(t, users.Via{Channel: users.Inbox}, offersDigests)
 	gone, kept := a.tenant("gone-tenant"), a.tenant("kept")
 	for _, in := range []*app{gone, kept} {
 		in.put(person("ann", "ann@example.com"))
 		in.addDevice("ann", "phone")
+		in.choose("ann", email, users.Daily)
 		in.prefer("ann", email, false) // so the tenant has no job
 		in.notify(news("a", "ann"))
 	}

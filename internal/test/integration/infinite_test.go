@@ -100,6 +100,7 @@ func readWithTime(t *testing.T, value string, alone func(column int) bool) {
 	b.exec(`insert into @user_contacts values ($1, now(), now(), false, '', 'EMAIL', 'a', 'a')`, ids[0])
 	b.exec(`update @user_contacts set dead_at = now()`)
 	b.exec(`insert into @user_preferences values ($1, now(), true, '', 'news', 'EMAIL', 'api', now(), now(), 'api', now())`, ids[0])
+	b.exec(`insert into @user_timings values ($1, now(), null, null, '', 'news', 'EMAIL', 'daily')`, ids[0])
 	b.exec(`insert into @user_notices values ($1, $1, now(), now(), now(), 2, '', 'k', 'news', '')`, ids[0])
 	b.exec(`update @user_notices set retracted_at = now(), stored_at = now(), expires_at = now()`)
 	b.exec(`select @store_content('shared')`)
