@@ -16,18 +16,17 @@ import (
 
 // shiftsSQL generates one update for each table from the catalog, so that it covers the columns of future migrations.
 // outcome_minutes is keyed by whole minutes, which cannot be shifted. The time zone is explicit because Citus allows only
-// immutable functions of a column.
+// immutable functions of a column. Tables are looked up by name, because Citus fails a scan of pg_class while a parallel
+// test drops its schema.
 const shiftsSQL = `
-select format('update %I.%I set %s', n.nspname, c.relname, string_agg(format(
+select format('update %I.%I set %s', $1::text, t.name, string_agg(format(
            case a.atttypid when 'timestamptz'::regtype then $$%1$I = (%1$I at time zone 'UTC' - $1::interval) at time zone 'UTC'$$
                 else $$%1$I = array(select (t at time zone 'UTC' - $1::interval) at time zone 'UTC' from unnest(%1$I) t)$$ end,
            a.attname), ', ' order by a.attnum))
-  from pg_namespace n
-  join pg_class c on c.relnamespace = n.oid
-  join pg_attribute a on a.attrelid = c.oid
- where n.nspname = $1 and c.relname = any($2::text[]) and c.relname <> 'outcome_minutes'
-   and a.atttypid in ('timestamptz'::regtype, 'timestamptz[]'::regtype)
- group by n.nspname, c.relname`
+  from unnest($2::text[]) t (name)
+  join pg_attribute a on a.attrelid = to_regclass(format('%I.%I', $1::text, t.name))
+ where t.name <> 'outcome_minutes' and a.atttypid in ('timestamptz'::regtype, 'timestamptz[]'::regtype)
+ group by t.name`
 
 // A scheduled item's ID has its due time, and orders the inbox. An item that has just become due goes above the others, whose
 // IDs stay. See noticeID in package users.
@@ -108,7 +107,7 @@ func (s *Store) shiftDays(b *pgx.Batch, days int32) {
 // Advanced returns the database's time and the sum of all calls to Advance.
 func (s *Store) Advanced(ctx context.Context, q Querier) (now time.Time, total time.Duration, err error) {
 	const usedSQL = `
-select statement_timestamp(), exists (select from pg_tables where schemaname = $1 and tablename = 'notifyqtest_advances')`
+select statement_timestamp(), to_regclass(format('%I.notifyqtest_advances', $1::text)) is not null`
 	var used bool
 	var sum int64
 	err = q.QueryRow(ctx, usedSQL, s.schema).Scan(timeScanner{&now}, &used)

@@ -124,7 +124,7 @@ select pg_catalog.pg_encoding_to_char(d.encoding), pg_catalog.current_setting('c
 select coalesce(max(version), 0) from "notifyq".schema_version;
 
 -- name: store.Advanced.usedSQL
-select statement_timestamp(), exists (select from pg_tables where schemaname = $1 and tablename = 'notifyqtest_advances');
+select statement_timestamp(), to_regclass(format('%I.notifyqtest_advances', $1::text)) is not null;
 
 -- name: store.AwaitUsage.sql
 select pg_sleep(max(remaining))
@@ -8205,16 +8205,14 @@ update "notifyq".user_notices n set id = m.id, first_id = coalesce(n.first_id, n
  where n.tenant = m.tenant and n.ref = m.ref and n.key = m.key;
 
 -- name: store.shiftsSQL
-select format('update %I.%I set %s', n.nspname, c.relname, string_agg(format(
+select format('update %I.%I set %s', $1::text, t.name, string_agg(format(
            case a.atttypid when 'timestamptz'::regtype then $$%1$I = (%1$I at time zone 'UTC' - $1::interval) at time zone 'UTC'$$
                 else $$%1$I = array(select (t at time zone 'UTC' - $1::interval) at time zone 'UTC' from unnest(%1$I) t)$$ end,
            a.attname), ', ' order by a.attnum))
-  from pg_namespace n
-  join pg_class c on c.relnamespace = n.oid
-  join pg_attribute a on a.attrelid = c.oid
- where n.nspname = $1 and c.relname = any($2::text[]) and c.relname <> 'outcome_minutes'
-   and a.atttypid in ('timestamptz'::regtype, 'timestamptz[]'::regtype)
- group by n.nspname, c.relname;
+  from unnest($2::text[]) t (name)
+  join pg_attribute a on a.attrelid = to_regclass(format('%I.%I', $1::text, t.name))
+ where t.name <> 'outcome_minutes' and a.atttypid in ('timestamptz'::regtype, 'timestamptz[]'::regtype)
+ group by t.name;
 
 -- name: store.shiftsSQL, results
 -- builder: simulated time shifts every time column in the catalog
