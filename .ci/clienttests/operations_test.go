@@ -237,6 +237,7 @@ func (c *caller) users() {
 	c.run("explain-user export-user notify-users get-user-inbox")
 	c.run(`mark-user-inbox {"state": "read", "ids": ["` + c.member("id") + `"]}
 		get-own-inbox mark-own-inbox get-user-preferences set-user-preferences get-own-preferences set-own-preferences
+		get-user-timing set-user-timing get-own-timing set-own-timing
 		notify-users {"idempotencyKey": "second", "category": "mention", "to": ["u1", "nobody"], "data": {"issue": "It"}}
 		add-suppression explain-user export-user`)
 	c.run(lists)
