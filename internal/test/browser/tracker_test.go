@@ -89,14 +89,14 @@ func TestTrackerHasALiveBellAndAPreferencePage(t *testing.T) {
 	p.click(`[name=readAll]`)
 	p.awaitCount(0)
 
-	// The first box is the email of comments. The next belongs to the inbox, because the invoice's is disabled.
+	// The first box is the email of comments. The next is that of mentions, because the invoice's is disabled.
 	do(t, tab, withScripts(false), loads(chromedp.Click(`a[href="/preferences"]`)), press(kb.Tab, " ", kb.Tab, " "))
 	tabTo(t, tab, "Save preferences")
 	do(t, tab, loads(press(kb.Enter)))
 	require.Equal(t, "Your preferences are saved", got(t, tab, chromedp.Text(`h1`)))
 	require.Equal(t, "Tracker", got(t, tab, chromedp.Text(`.sender`)))
 	do(t, tab, withScripts(true), chromedp.Navigate(base+"/preferences"))
-	require.Equal(t, []string{"comment EMAIL", "mention INBOX"},
+	require.Equal(t, []string{"comment EMAIL", "mention EMAIL"},
 		got(t, tab, chromedp.Evaluate[[]string](`[...document.querySelectorAll('[type=checkbox]:not(:checked)')].map(box => box.value)`)))
 }
 
