@@ -101,13 +101,16 @@ func TestSystemFrozenWorkerLosesItsJobsAndWorksAgain(t *testing.T) {
 	until(t, "the other one delivers", func() bool { return s.called(ids, 2) })
 	undoVictim()
 	requireKept(t, s)
+
+	defer s.suspend(t, heir)()
+	until(t, "the victim works again", func() bool { return s.called(s.schedule(t, "after", 1), 1) })
+	until(t, "it has tried to record its results", func() bool {
+		return victim.holds(t, "running")+victim.holds(t, "unrecorded") == 0
+	})
 	var attempts int
 	require.NoError(t, s.server.admin.QueryRow(t.Context(), `
 		select count(*) from notifyq.notification_outcomes where status = 2 and attempt_count = 2 and id = any($1)`, ids).Scan(&attempts))
 	require.Equal(t, len(ids), attempts, "the result of the other one stands")
-
-	defer s.suspend(t, heir)()
-	until(t, "the victim works again", func() bool { return s.called(s.schedule(t, "after", 1), 1) })
 }
 
 // Ten workers in a row are killed while they hold jobs. None of their claims keeps counting against a limit.

@@ -59,6 +59,7 @@ func assembled(t *testing.T, cfg config) *system {
 	cfg.Binaries = binaries.Dir(t)
 	if cfg.Jobs == 0 {
 		cfg.Jobs, cfg.For = 1, time.Second
+		cfg.CallTimeout = 10 * time.Minute // a call that the test holds must not time out, however slow the machine is
 	}
 	s := newSystem(cfg)
 	t.Cleanup(func() {

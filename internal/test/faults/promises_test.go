@@ -108,8 +108,6 @@ func TestSystemKilledWorkersJobsRunWhenTheLeaseExpires(t *testing.T) {
 	s := assembled(t, config{Workers: 2, Settle: patience})
 	onlyWorkers(t, s)
 	victim, heir := s.workers[0], s.workers[1]
-	victim.environ = append(victim.environ, "PROVIDER_TIMEOUT_MS=600000") // its calls must still hang when it is killed
-	require.NoError(t, victim.restart(t.Context(), 0))
 	goOn := s.suspend(t, heir) // so that the victim claims all jobs
 	undo := s.gateway.hangAll()
 	ids := s.schedule(t, "killed", 20)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,8 @@ type config struct {
 	Features bool
 	// Failovers is the number of additional faults that involve a synchronous standby. With 0, no standby is started.
 	Failovers int
+	// CallTimeout is the provider timeout of the worker processes. The default is providerTimeout.
+	CallTimeout time.Duration
 	// Timed enforces the time limits on recovery, which need a quiet machine. Otherwise a run only requires that it happens.
 	Timed bool
 	// A Calm run has only provider faults: the incident in Day, or one always-failing job in every Poison jobs.
@@ -286,7 +289,7 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 		environ: append([]string{
 			"DATABASE_URL=" + urlAt(l.Addr()), fmt.Sprintf("DATABASE_POOL_MAX=%d", poolSize), "PORT=0", "LOG_LEVEL=info",
 			"PROVIDER=http", "PROVIDER_URL=" + s.gateway.url + "/" + name,
-			fmt.Sprintf("PROVIDER_TIMEOUT_MS=%d", milliseconds(providerTimeout)),
+			fmt.Sprintf("PROVIDER_TIMEOUT_MS=%d", milliseconds(cmp.Or(s.cfg.CallTimeout, providerTimeout))),
 			fmt.Sprintf("JOB_VISIBILITY_TIMEOUT_SECONDS=%d", int(lease.Seconds())),
 			fmt.Sprintf("RECOVERY_INTERVAL_MS=%d", milliseconds(recoveryInterval)),
 			fmt.Sprintf("WORKER_POLL_INTERVAL_MS=%d", milliseconds(pollInterval)),
