@@ -14,7 +14,7 @@ import (
 func TestSystemFrozenWorkerCancelsLostDeliveries(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
-	s := assemble(t, 0, append(gateway.settings(), "PROVIDER_TIMEOUT_MS=60000")...)
+	s := assemble(t, 0, gateway.settings()...)
 	c := s.as(shop)
 	frozen := s.worker("JOB_VISIBILITY_TIMEOUT_SECONDS=2")
 	gateway.hold("ann")

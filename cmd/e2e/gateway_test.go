@@ -36,8 +36,10 @@ func newGateway(t *testing.T) *gateway {
 	return g
 }
 
-// settings point workers at the gateway.
-func (g *gateway) settings() []string { return []string{"PROVIDER=http", "PROVIDER_URL=" + g.url} }
+// settings point workers at the gateway. The timeout is long, because a call that a test holds must not time out.
+func (g *gateway) settings() []string {
+	return []string{"PROVIDER=http", "PROVIDER_URL=" + g.url, "PROVIDER_TIMEOUT_MS=240000"}
+}
 
 func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var d delivery

@@ -16,7 +16,7 @@ func TestSystemOutageOfTheDatabaseIsSurvived(t *testing.T) {
 	server := dbtest.NewServer(t)
 	db := server.New(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
-	s := assembleOn(t, db, 3, append(append(gateway.settings(), receiver.settings()...), "PROVIDER_TIMEOUT_MS=60000")...)
+	s := assembleOn(t, db, 3, append(gateway.settings(), receiver.settings()...)...)
 	c := s.as(shop)
 	ready := func(p *process) bool { return s.probe(p).get("/readyz").status == http.StatusOK }
 	for _, p := range s.processes {

@@ -17,7 +17,7 @@ func TestSystemProcessesWorkThroughPgBouncer(t *testing.T) {
 	pooler := dbtest.StartPooler(t, db.URL, 2)
 	db.URL = pooler.URL() + "&default_query_exec_mode=cache_describe"
 	gateway, receiver := newGateway(t), newReceiver(t)
-	s := assembleOn(t, &db, 2, append(append(gateway.settings(), receiver.settings()...), "PROVIDER_TIMEOUT_MS=60000")...)
+	s := assembleOn(t, &db, 2, append(gateway.settings(), receiver.settings()...)...)
 	c := s.as(shop)
 	deliver := func(name string) {
 		var jobs []job

@@ -50,7 +50,7 @@ func newRolling(t *testing.T, settings ...string) *rolling {
 	require.NoError(t, err)
 	migrateUp(t, filepath.Join(r.folder, "notifyq-api"), db)
 	r.system = assembleOn(t, db, 0, slices.Concat(r.gateway.settings(), r.receiver.settings(), []string{
-		"JOB_VISIBILITY_TIMEOUT_SECONDS=6", "PROVIDER_TIMEOUT_MS=5500",
+		"JOB_VISIBILITY_TIMEOUT_SECONDS=6",
 		"WORKER_CONCURRENCY=1", "WORKER_BATCH_SIZE=1", // so that two jobs at once are one for each worker
 	}, settings)...)
 	return r
@@ -99,7 +99,7 @@ func (r *rolling) schedule(c *caller, recipient string, members ...string) job {
 // both starts two concurrent deliveries, one on each worker, and returns their jobs.
 func (r *rolling) both(c *caller, name string) (pair []job) {
 	r.t.Helper()
-	for _, p := range r.processes { // otherwise the first call can time out while the second worker starts
+	for _, p := range r.processes { // otherwise the first call's short lease can expire while the second worker starts
 		r.awaitReady(p)
 	}
 	for _, recipient := range []string{name + "-1", name + "-2"} {

@@ -17,7 +17,7 @@ import (
 func TestSystemShutdownFinishesDeliveries(t *testing.T) {
 	begin(t)
 	gateway := newGateway(t)
-	s := assemble(t, 0, append(gateway.settings(), "PROVIDER_TIMEOUT_MS=60000")...)
+	s := assemble(t, 0, gateway.settings()...)
 	c := s.as(shop)
 	first := s.worker("WORKER_CONCURRENCY=1")
 	gateway.hold("held")
@@ -81,7 +81,7 @@ func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	settings := append(gateway.settings(), receiver.settings()...)
-	s := assemble(t, 0, append(settings, "JOB_VISIBILITY_TIMEOUT_SECONDS=4", "PROVIDER_TIMEOUT_MS=3500")...)
+	s := assemble(t, 0, append(settings, "JOB_VISIBILITY_TIMEOUT_SECONDS=4")...)
 	c := s.as(shop)
 	recipients := []string{"ann", "last", "once"}
 	for _, recipient := range recipients {
@@ -90,7 +90,7 @@ func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	ann := c.schedule("ann")
 	last := c.schedule("last", `"maxAttempts":1`)
 	once := c.schedule("once", `"onAmbiguous":"park"`)
-	first := s.worker() // only now, so that scheduling does not count against the first call's timeout
+	first := s.worker()
 	for _, recipient := range recipients {
 		gateway.awaits(recipient, 1)
 	}
