@@ -134,14 +134,18 @@ func TestLedgerExcusesWorkersThatCouldNotRecord(t *testing.T) {
 func TestLedgerFindsSlowRecoveries(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		freed  int64 // ms after the worker died
+		freed  int64  // ms after the worker died
+		who    string // had a fault that ended 2.7 s after the worker died
 		broken bool
-	}{{6400, false}, {9000, true}} {
+	}{{6400, "", false}, {9000, "", true}, {9000, "worker-2", true}, {9000, database, false}, {11500, database, true}} {
 		s, _ := ledgerOf(t, []call{at(0, 0)})
 		s.cfg.Timed, s.history.losses = true, []loss{{"worker-1", at(100, 0).time()}}
+		if c.who != "" {
+			s.history.past = []*disturbance{{who: c.who, from: at(2400, 0).time(), to: at(2800, 0).time()}}
+		}
 		r := &report{}
 		s.checkRelease(r, uuid.UUID{}, at(0, 0), attempt{Class: "lease_expired", Ended: at(100+c.freed, 0).time()})
-		require.Equal(t, c.broken, len(r.Violations["recovery"]) > 0)
+		require.Equal(t, c.broken, len(r.Violations["recovery"]) > 0, "%+v", c)
 	}
 	back := at(0, 0).time()
 	for _, c := range []struct {

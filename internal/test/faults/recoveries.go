@@ -12,6 +12,8 @@ import (
 const (
 	// resumption is the time within which deliveries must resume after the database recovers.
 	resumption = 5 * time.Second
+	// recoveryGrace is how long recovery waits after a database outage, so that workers can first record their results.
+	recoveryGrace = 6 * time.Second
 	// lateness is the margin added to documented time limits for a busy machine.
 	lateness = 2 * time.Second
 	// comeback is the time within which a provider must be called again after it recovers.
@@ -45,7 +47,7 @@ func (s *system) accountForRecoveries(r *report, jobs map[uuid.UUID]entry, attem
 }
 
 // checkRelease checks how soon a dead worker's job was recovered. It ignores faults in the first half of the lease, which
-// includes that worker's restart.
+// includes that worker's restart. A database outage in that half still postpones recovery.
 func (s *system) checkRelease(r *report, id uuid.UUID, c call, a attempt) {
 	died, ok := s.history.died(s.gateway.callers[c.who], c.time(), a.Ended)
 	if !ok || len(s.history.during(died.Add(lease/2), a.Ended)) > 0 {
@@ -53,7 +55,13 @@ func (s *system) checkRelease(r *report, id uuid.UUID, c call, a attempt) {
 	}
 	took := a.Ended.Sub(died)
 	r.worst("until a dead worker's jobs were recovered", took)
-	if s.cfg.Timed && took > lease+recoveryInterval+lateness {
+	due := died.Add(lease)
+	for _, outage := range s.history.returns() {
+		if resumed := outage.to.Add(recoveryGrace); outage.to.Before(a.Ended) && resumed.After(due) {
+			due = resumed
+		}
+	}
+	if s.cfg.Timed && a.Ended.Sub(due) > recoveryInterval+lateness {
 		r.violate("recovery", "job %s was recovered %v after its worker died", id, took)
 	}
 }
