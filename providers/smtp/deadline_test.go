@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -15,10 +16,14 @@ type manualDeadlines struct {
 	now, deadline time.Time
 }
 
-// holdDeadlines puts the deadlines of p's only connection under the test's control.
+// holdDeadlines puts the deadlines of p's first connection under the test's control. A second one is a probe of the port.
 func holdDeadlines(p *Provider) *manualDeadlines {
 	c, dial := &manualDeadlines{now: time.Now()}, p.dial
+	var dialed atomic.Bool
 	p.dial = func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
+		if dialed.Swap(true) {
+			return dial(ctx, network, addr)
+		}
 		c.Conn, err = dial(ctx, network, addr)
 		return c, err
 	}
