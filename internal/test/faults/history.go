@@ -28,8 +28,8 @@ type disturbance struct {
 
 // loss is an unclean exit of a process, which may have had unrecorded results.
 type loss struct {
-	who string
-	at  time.Time
+	who          string
+	at, replaced time.Time // replaced is zero until the process runs again
 }
 
 // history records which component was affected when.
@@ -71,7 +71,25 @@ func (h *history) pulse(ctx context.Context) {
 func (h *history) forget(who string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.losses = append(h.losses, loss{who, time.Now()})
+	h.losses = append(h.losses, loss{who: who, at: time.Now()})
+}
+
+// started records that a process runs, which ends its absence after an unclean exit.
+func (h *history) started(who string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i, l := range h.losses {
+		if l.who == who && l.replaced.IsZero() {
+			h.losses[i].replaced = time.Now()
+		}
+	}
+}
+
+// absent reports whether a process had exited uncleanly by the given time, and was started again only later.
+func (h *history) absent(who string, at time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.losses, func(l loss) bool { return l.who == who && !l.at.After(at) && l.replaced.After(at) })
 }
 
 // during returns the faults that affected the named components between from and to. Without names, it includes all components.
@@ -141,8 +159,12 @@ func (d *disturbance) aftermath(now time.Time) time.Time {
 // barred returns what prevented a process from recording, before until, a result that it had at from: its death, or a chain of
 // disturbances. It returns "" if the process had enough time.
 func (h *history) barred(who string, from, until time.Time) (by string) {
+	const death = "its process died"
+	if h.absent(who, from) { // the provider can read a request after its sender has died
+		return death
+	}
 	if died, ok := h.died(who, from, until); ok {
-		until, by = died, "its process died"
+		until, by = died, death
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -110,15 +110,18 @@ func TestLedgerExcusesWorkersThatCouldNotRecord(t *testing.T) {
 		losses []loss
 		barred bool
 	}{
-		"nothing":                     {nil, nil, false},
-		"a moment without a database": {[]*disturbance{{database, databaseRestarted, moment(0), moment(300)}}, nil, false},
-		"no database for long":        {[]*disturbance{{database, databaseStopped, moment(100), moment(3000)}}, nil, true},
-		"frozen since":                {[]*disturbance{{"worker-1", workerFrozen, moment(100), time.Time{}}}, nil, true},
-		"another one frozen":          {[]*disturbance{{"worker-2", workerFrozen, moment(100), time.Time{}}}, nil, false},
-		"told to stop":                {[]*disturbance{{"worker-1", workerStopped, moment(100), time.Time{}}}, nil, false},
-		"without a processor":         {[]*disturbance{{machine, machineBusy, moment(100), moment(5000)}}, nil, true},
-		"killed at once":              {nil, []loss{{"worker-1", moment(500)}}, true},
-		"killed much later":           {nil, []loss{{"worker-1", moment(5000)}}, false},
+		"nothing":                      {nil, nil, false},
+		"a moment without a database":  {[]*disturbance{{database, databaseRestarted, moment(0), moment(300)}}, nil, false},
+		"no database for long":         {[]*disturbance{{database, databaseStopped, moment(100), moment(3000)}}, nil, true},
+		"frozen since":                 {[]*disturbance{{"worker-1", workerFrozen, moment(100), time.Time{}}}, nil, true},
+		"another one frozen":           {[]*disturbance{{"worker-2", workerFrozen, moment(100), time.Time{}}}, nil, false},
+		"told to stop":                 {[]*disturbance{{"worker-1", workerStopped, moment(100), time.Time{}}}, nil, false},
+		"without a processor":          {[]*disturbance{{machine, machineBusy, moment(100), moment(5000)}}, nil, true},
+		"killed at once":               {nil, []loss{{"worker-1", moment(500), moment(900)}}, true},
+		"killed much later":            {nil, []loss{{"worker-1", moment(5000), moment(5400)}}, false},
+		"killed with a request unread": {nil, []loss{{"worker-1", moment(-30), moment(700)}}, true},
+		"killed and replaced before":   {nil, []loss{{"worker-1", moment(-900), moment(-100)}}, false},
+		"another one absent":           {nil, []loss{{"worker-2", moment(-30), moment(700)}}, false},
 		"one after the other": {
 			[]*disturbance{{database, databaseFull, moment(100), moment(1000)}, {"worker-1", linkDark, moment(3500), moment(5000)}}, nil, true,
 		},
@@ -139,7 +142,7 @@ func TestLedgerFindsSlowRecoveries(t *testing.T) {
 		broken bool
 	}{{6400, "", false}, {9000, "", true}, {9000, "worker-2", true}, {9000, database, false}, {11500, database, true}} {
 		s, _ := ledgerOf(t, []call{at(0, 0)})
-		s.cfg.Timed, s.history.losses = true, []loss{{"worker-1", at(100, 0).time()}}
+		s.cfg.Timed, s.history.losses = true, []loss{{who: "worker-1", at: at(100, 0).time()}}
 		if c.who != "" {
 			s.history.past = []*disturbance{{who: c.who, from: at(2400, 0).time(), to: at(2800, 0).time()}}
 		}

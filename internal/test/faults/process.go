@@ -83,6 +83,7 @@ func (p *process) begin(ctx context.Context) error {
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
+	p.history.started(p.name)
 	return nil
 }
 

@@ -46,6 +46,7 @@ func (r *rogue) start(ctx context.Context) error {
 }
 
 func (r *rogue) begin(ctx context.Context) error {
+	r.history.started(rogueName)
 	pool, err := pgxpool.New(context.WithoutCancel(ctx), urlAt(r.link.Addr()))
 	if err != nil {
 		return err
