@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -32,6 +33,8 @@ const (
 	// maxBehind is the maximum lag while the primary is available. Without it, a standby with broken replication would
 	// serve stale data forever.
 	maxBehind = time.Minute
+	// withoutPrimary is the least time that the standby gets for a read that no other server can serve.
+	withoutPrimary = 10 * time.Second
 )
 
 // Server is the server chosen for a read.
@@ -76,7 +79,7 @@ func OnPrimary(ctx context.Context) context.Context {
 
 // Do runs ask on the standby for at most limit. It falls back to the primary if the standby fails, or if ask returns
 // false because the result may be incomplete. If the primary is unreachable, the standby is used regardless of its last
-// known state. ask may be called up to three times.
+// known state, and gets more time. ask may be called up to five times.
 func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx context.Context, s Server) (complete bool, err error)) error {
 	primary := Server{Pool: r.primary}
 	if r.standby == nil || ctx.Value(onPrimaryKey{}) != nil {
@@ -85,21 +88,27 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 	}
 	r.look(ctx)
 	standby, unavailable := r.server()
-	if unavailable {
-		_, err := ask(ctx, primary)
-		if err == nil || ctx.Err() != nil {
+	slow := false
+	if !unavailable {
+		complete, err := r.try(ctx, limit, standby, ask)
+		if err == nil && complete || ctx.Err() != nil {
 			return err
 		}
+		slow = isSlow(err)
+	}
+	_, err := ask(ctx, primary)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	var unreachable *pgconn.ConnectError
+	if errors.As(err, &unreachable) {
+		limit = max(limit, withoutPrimary)
+	}
+	if unavailable || slow && unreachable != nil {
 		if complete, failed := r.try(ctx, limit, standby, ask); failed == nil && complete {
 			return nil
 		}
-		return err
 	}
-	complete, err := r.try(ctx, limit, standby, ask)
-	if err == nil && complete || ctx.Err() != nil {
-		return err
-	}
-	_, err = ask(ctx, primary)
 	return err
 }
 
@@ -121,7 +130,11 @@ func (r *Reads) try(
 // isBenign reports whether err does not indicate an unhealthy standby: a conflict, a query error, or a slow read, which
 // is left to the next check.
 func isBenign(err error) bool {
-	return store.MayRepeat(err) || store.IsDataError(err) || store.TookTooLong(err) || errors.Is(err, context.DeadlineExceeded)
+	return store.MayRepeat(err) || store.IsDataError(err) || isSlow(err)
+}
+
+func isSlow(err error) bool {
+	return store.TookTooLong(err) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func (r *Reads) server() (standby Server, unavailable bool) {

@@ -149,3 +149,23 @@ func TestSlowReadFallsBackToPrimaryAndKeepsTheStandby(t *testing.T) {
 	_, unavailable := r.server()
 	require.False(t, unavailable)
 }
+
+func TestSlowStandbyGetsMoreTimeWithoutThePrimary(t *testing.T) {
+	t.Parallel()
+	server := dbtest.NewServer(t)
+	primary := server.New(t).Pool
+	standby, err := pgxpool.New(t.Context(), server.Standby(t).URL())
+	require.NoError(t, err)
+	defer standby.Close()
+	server.Stop(t)
+	primary.Reset()
+	for _, unavailable := range []bool{false, true} {
+		r := New(primary, standby, slog.New(slog.DiscardHandler))
+		r.unavailable, r.lookedAt = unavailable, time.Now().Add(time.Hour) // no check is due
+		err := r.Do(t.Context(), 20*time.Millisecond, func(ctx context.Context, s Server) (bool, error) {
+			_, err := s.Pool.Exec(ctx, `select pg_sleep(0.1)`)
+			return true, err
+		})
+		require.NoError(t, err, "unavailable: %v", unavailable)
+	}
+}
