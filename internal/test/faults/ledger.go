@@ -93,7 +93,7 @@ func (s *system) account(ctx context.Context, r *report) error {
 		s.accountForPoison(r, jobs)
 	}
 	if s.cfg.Features {
-		if err := errors.Join(tenantLedger{s, r, jobs}.check(ctx), userLedger{s, r, jobs, attempts}.check(ctx)); err != nil {
+		if err := errors.Join(tenantLedger{s, r, jobs, attempts}.check(ctx), userLedger{s, r, jobs, attempts}.check(ctx)); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
 )
 
 // ledgerOf returns a system with the given calls for jobs 0, 1, 2, …, which all have the same hot recipient.
@@ -184,5 +186,32 @@ func TestLedgerFindsComponentsThatMissAFailover(t *testing.T) {
 		s.comebacks = []resumed{{took: c.took, disturbed: c.disturbed}}
 		s.accountForComebacks(r)
 		require.Equal(t, c.violated, len(r.Violations) > 0, name)
+	}
+}
+
+func TestCancelledJobIsBillableOnlyAfterAReport(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		status              int16
+		attempted, reported bool
+		billable            int64
+	}{
+		"sent":                          {status: statusSent, billable: 1},
+		"sent, and proven by a report":  {status: statusSent, attempted: true, reported: true, billable: 1},
+		"cancelled before an attempt":   {status: statusCancelled},
+		"cancelled after an attempt":    {status: statusCancelled, attempted: true},
+		"cancelled, and then delivered": {status: statusCancelled, attempted: true, reported: true, billable: 1},
+		"failed":                        {status: statusFailed, attempted: true},
+	} {
+		id := uuid.UUID{1}
+		s := &system{tenancy: &tenancy{recorded: map[uuid.UUID]notifyq.ReportKind{}}}
+		l := tenantLedger{s, &report{}, map[uuid.UUID]entry{id: {Tenant: cappedTenant, Status: c.status}}, attempts{}}
+		if c.attempted {
+			l.attempts[id] = []attempt{{Number: 1, Class: "ambiguous"}}
+		}
+		if c.reported {
+			s.tenancy.recorded[id] = notifyq.ReportDelivered
+		}
+		require.Equal(t, c.billable, l.billable()[cappedTenant], name)
 	}
 }

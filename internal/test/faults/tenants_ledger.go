@@ -16,21 +16,18 @@ import (
 type tenantLedger struct {
 	*system
 	*report
-	jobs map[uuid.UUID]entry
+	jobs     map[uuid.UUID]entry
+	attempts attempts
 }
 
 func (l tenantLedger) check(ctx context.Context) error {
-	sent := map[string]int64{}
 	for id, e := range l.jobs {
-		if e.Status == statusSent {
-			sent[e.Tenant]++
-		}
 		l.checkSuppression(e)
 		if kind, ok := l.tenancy.recorded[id]; ok {
 			l.checkReport(e, kind)
 		}
 	}
-	return errors.Join(l.checkBilling(ctx, sent), l.checkWebhooks(ctx))
+	return errors.Join(l.checkBilling(ctx), l.checkWebhooks(ctx))
 }
 
 func (l tenantLedger) checkSuppression(e entry) {
@@ -60,7 +57,23 @@ func (l tenantLedger) checkReport(e entry, kind notifyq.ReportKind) {
 	}
 }
 
-func (l tenantLedger) checkBilling(ctx context.Context, sent map[string]int64) error {
+// billable counts each tenant's sent jobs. A cancelled job counts too, if a report proves that an attempt sent it.
+func (l tenantLedger) billable() map[string]int64 {
+	sent := map[string]int64{}
+	for id, e := range l.jobs {
+		_, reported := l.tenancy.recorded[id]
+		switch {
+		case e.Status == statusSent:
+			sent[e.Tenant]++
+		case e.Status == statusCancelled && reported && len(l.attempts[id]) > 0:
+			sent[e.Tenant]++
+			l.count("reports", "that billed a cancelled job of "+e.Tenant, 1)
+		}
+	}
+	return sent
+}
+
+func (l tenantLedger) checkBilling(ctx context.Context) error {
 	page, err := l.tenancy.client.Usage(ctx, notifyq.UsageParams{})
 	if err != nil {
 		return err
@@ -70,6 +83,7 @@ func (l tenantLedger) checkBilling(ctx context.Context, sent map[string]int64) e
 		billed[day.Tenant] += day.Sent
 		l.count("tenants", "jobs billed", int(day.Sent))
 	}
+	sent := l.billable()
 	for _, tenant := range tenants() {
 		if billed[tenant] != sent[tenant] {
 			l.violate("usage", "tenant %s sent %d jobs and is billed for %d", tenant, sent[tenant], billed[tenant])
