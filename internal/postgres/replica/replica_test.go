@@ -16,6 +16,14 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
+func poolOf(t *testing.T, server *dbtest.Server) *pgxpool.Pool {
+	t.Helper()
+	pool, err := pgxpool.New(t.Context(), server.URL())
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	return pool
+}
+
 func TestBoundIsLatestReplayedTime(t *testing.T) {
 	t.Parallel()
 	var b bound
@@ -51,9 +59,7 @@ func TestRecoveryConflictIsRetriedOnceThenFallsBackToPrimary(t *testing.T) {
 	require.NoError(t, err)
 	replica := server.Standby(t)
 	replica.CatchUp(t)
-	standby, err := pgxpool.New(t.Context(), replica.URL())
-	require.NoError(t, err)
-	defer standby.Close()
+	standby := poolOf(t, replica)
 	r := New(primary, standby, slog.New(slog.DiscardHandler))
 
 	for conflicts, want := range [][]bool{{true}, {true, true}, {true, true, false}} {
@@ -85,13 +91,11 @@ func TestLaggingStandbyIsSkippedWhilePrimaryIsUp(t *testing.T) {
 	server := dbtest.NewServer(t)
 	primary := server.New(t).Pool
 	replica := server.Standby(t)
-	standby, err := pgxpool.New(t.Context(), replica.URL())
-	require.NoError(t, err)
-	defer standby.Close()
+	standby := poolOf(t, replica)
 	r := New(primary, standby, slog.New(slog.DiscardHandler))
 	r.maxBehind = 0
 	catchUp := replica.Lag(t)
-	_, err = primary.Exec(t.Context(), `create table written ()`)
+	_, err := primary.Exec(t.Context(), `create table written ()`)
 	require.NoError(t, err)
 	require.ErrorIs(t, r.compare(t.Context()), errBehind)
 	catchUp()
@@ -130,13 +134,11 @@ func TestSlowReadFallsBackToPrimaryAndKeepsTheStandby(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	primary := server.New(t).Pool
-	standby, err := pgxpool.New(t.Context(), server.Standby(t).URL())
-	require.NoError(t, err)
-	defer standby.Close()
+	standby := poolOf(t, server.Standby(t))
 	require.NoError(t, standby.Ping(t.Context()))
 	r := New(primary, standby, slog.New(slog.DiscardHandler))
 	var asked []bool
-	err = r.Do(t.Context(), 50*time.Millisecond, func(ctx context.Context, s Server) (bool, error) {
+	err := r.Do(t.Context(), 50*time.Millisecond, func(ctx context.Context, s Server) (bool, error) {
 		asked = append(asked, s.Standby)
 		if s.Standby {
 			_, err := s.Pool.Exec(ctx, `select pg_sleep(60)`)
@@ -154,9 +156,7 @@ func TestSlowStandbyGetsMoreTimeWithoutThePrimary(t *testing.T) {
 	t.Parallel()
 	server := dbtest.NewServer(t)
 	primary := server.New(t).Pool
-	standby, err := pgxpool.New(t.Context(), server.Standby(t).URL())
-	require.NoError(t, err)
-	defer standby.Close()
+	standby := poolOf(t, server.Standby(t))
 	server.Stop(t)
 	primary.Reset()
 	for _, unavailable := range []bool{false, true} {
