@@ -34,7 +34,7 @@ func events(t *testing.T) surface {
 			}
 			return true
 		})
-		for _, logger := range f.fields("log") {
+		for _, logger := range f.fields["log"] {
 			found.add("*", f.keysOfLogger(logger)...)
 		}
 	}
