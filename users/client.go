@@ -71,7 +71,8 @@ type Config struct {
 
 // Client manages users and notifies them. It is safe for concurrent use, unless it came from [Client.In] or [Client.InSQL].
 //
-// Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound].
+// Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound]. A user is not found
+// until [Client.Put] has stored it in the client's tenant, so call Put first.
 type Client struct {
 	pool    *pgxpool.Pool
 	root    *notifyq.Client // for all tenants

@@ -178,7 +178,7 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 	}
 	found, err := c.readUsers(ctx, q, export, oneUserSQL, c.tenant, id)
 	if err != nil || len(found) == 0 {
-		return UserSummary{}, cmp.Or(err, errUnknownUser)
+		return UserSummary{}, cmp.Or(err, notifyq.ErrNotFound)
 	}
 	return found[0], nil
 }

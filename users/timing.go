@@ -240,7 +240,7 @@ const lockForTimingSQL = `select u.ref from @users u where u.tenant = $1 and u.i
 func (c *Client) lockForTiming(ctx context.Context, q store.Querier, id string) (ref uuid.UUID, err error) {
 	err = c.query(ctx, q, lockForTimingSQL, []any{c.tenant, id}, []any{&ref}, nil)
 	if err == nil && ref == uuid.Nil {
-		err = errUnknownUser
+		err = notifyq.ErrNotFound
 	}
 	return ref, err
 }

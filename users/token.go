@@ -108,7 +108,7 @@ const (
 func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, args ...any) (u signer, err error) {
 	err = c.query(ctx, q, sql, args, []any{&u.ref, &u.secret, &u.tenant, &u.id, &u.locale}, nil)
 	if err == nil && u.ref == uuid.Nil {
-		err = errUnknownUser
+		err = notifyq.ErrNotFound
 	}
 	return u, err
 }

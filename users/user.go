@@ -17,7 +17,6 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/timing"
-	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -429,8 +428,6 @@ func parseContacts(lines []string) []contact {
 	return contacts
 }
 
-var errUnknownUser = fmt.Errorf("%w: %w", notifyq.ErrNotFound, core.ErrUnknownUser)
-
 // Get returns a user, or [notifyq.ErrNotFound]. The addresses are normalized.
 func (c *Client) Get(ctx context.Context, id string) (User, error) {
 	u, contacts, err := c.get(ctx, id)
@@ -457,7 +454,7 @@ func (c *Client) get(ctx context.Context, id string) (u User, contacts []contact
 		})
 	})
 	if err != nil || u.ID == "" {
-		return User{}, nil, cmp.Or(err, errUnknownUser)
+		return User{}, nil, cmp.Or(err, notifyq.ErrNotFound)
 	}
 	return u, parseContacts(lines), nil
 }
@@ -469,7 +466,7 @@ const lockUserSQL = `select u.ref from @users u where u.tenant = $1 and u.id = $
 func (c *Client) lockUser(ctx context.Context, q store.Querier, id string) (ref uuid.UUID, err error) {
 	err = c.query(ctx, q, lockUserSQL, []any{c.tenant, id}, []any{&ref}, nil)
 	if err == nil && ref == uuid.Nil {
-		err = errUnknownUser
+		err = notifyq.ErrNotFound
 	}
 	return ref, err
 }

@@ -3,6 +3,7 @@ package users_test
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -225,5 +226,34 @@ func TestTenantsHaveSeparateUsers(t *testing.T) {
 	require.Equal(t, []string{"ann@example.com [a]", "phone [a]"}, a.run(0))
 	for _, d := range a.provider.Deliveries() {
 		require.Equal(t, "acme", d.Tenant)
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func TestAnUnknownUserIsExactlyErrNotFound(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, offersQuiet)
+	ctx := t.Context()
+	device := users.Device{Channel: push, Token: "token"}
+
+	for call, err := range map[string]error{
+		"Get":              errorOf(a.Get(ctx, "nobody")),
+		"Devices":          errorOf(a.Devices(ctx, "nobody")),
+		"AddDevice":        a.AddDevice(ctx, "nobody", device),
+		"RemoveDevice":     a.RemoveDevice(ctx, "nobody", device),
+		"Preferences":      errorOf(a.Preferences(ctx, "nobody")),
+		"SetPreferences":   errorOf(a.SetPreferences(ctx, "nobody", users.Preference{Category: "news", Channel: sms})),
+		"PreferencesURL":   errorOf(a.PreferencesURL(ctx, "nobody")),
+		"Timing":           errorOf(a.Timing(ctx, "nobody")),
+		"SetTiming":        errorOf(a.SetTiming(ctx, "nobody", users.Timing{QuietHours: &night})),
+		"Inbox":            errorOf(a.Inbox(ctx, "nobody", users.InboxParams{})),
+		"Mark":             errorOf(a.Mark(ctx, "nobody", users.Read, users.Selection{Key: "key"})),
+		"Token":            errorOf(a.Token(ctx, "nobody", time.Hour)),
+		"Explain":          errorOf(a.Explain(ctx, "nobody", users.ExplainParams{})),
+		"Export":           a.Export(ctx, "nobody", io.Discard, notifyq.Operation{Reason: "request"}),
+		"in a transaction": a.In(a.begin()).AddDevice(ctx, "nobody", device),
+	} {
+		require.Same(t, notifyq.ErrNotFound, err, call)
 	}
 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/httpapi"
+	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/users"
 )
@@ -54,7 +55,7 @@ func New(cfg Config) (http.Handler, error) {
 		return handler, nil
 	}
 	for _, r := range backend {
-		r.Serve = withTenantCheck(withJSONNames(r.Serve))
+		r.Serve = withTenantCheck(withJSONNames(s.withUnknownUser(r.Serve)))
 		r.Channels = []notifyq.Channel{users.Inbox}
 		r.UnknownLast = true
 		table.Add(r)
@@ -83,6 +84,21 @@ func withTenantCheck(serve route.Serve) route.Serve {
 			return route.Reply{}, invalid("tenant", "must match the client's tenant")
 		}
 		return serve(ctx, c)
+	}
+}
+
+// withUnknownUser makes a 404 say if the user is missing, and not only something of the user's, such as a device.
+func (s server) withUnknownUser(serve route.Serve) route.Serve {
+	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
+		reply, err := serve(ctx, c)
+		if userID(c) == "" || !errors.Is(err, notifyq.ErrNotFound) {
+			return reply, err
+		}
+
+		if _, lookup := s.of(c).Get(ctx, userID(c)); errors.Is(lookup, notifyq.ErrNotFound) {
+			return reply, errors.Join(err, core.ErrUnknownUser)
+		}
+		return reply, err
 	}
 }
 

@@ -155,6 +155,11 @@ func TestAnUnknownUserGetsA404WithTheRemedy(t *testing.T) {
 	for _, request := range []string{"GET /users/bob", "GET /users/bob/preferences", "GET /users/bob/inbox"} {
 		require.Contains(t, s.refused(acme, request, "", http.StatusNotFound, "not_found").Detail, "PUT /users/", request)
 	}
+
+	const remove, device = "POST /users/bob/devices/remove", `{"channel": "PUSH", "token": "token"}`
+	require.Contains(t, s.refused(acme, remove, device, http.StatusNotFound, "not_found").Detail, "PUT /users/")
+	s.ok(acme, "PUT /users/bob", `{}`)
+	require.NotContains(t, s.refused(acme, remove, device, http.StatusNotFound, "not_found").Detail, "PUT /users/")
 }
 
 func TestANoticeIsNarrowedToAUsersWebhook(t *testing.T) {

@@ -73,8 +73,8 @@ type Methods[Policy any] interface {
 	WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string
 }
 
-// ErrUnknownUser is wrapped together with notifyq.ErrNotFound.
-var ErrUnknownUser = errors.New("this tenant has no such user; store the user with Put first")
+// ErrUnknownUser selects the text of an HTTP response. Go callers get a bare notifyq.ErrNotFound, which they may compare with ==.
+var ErrUnknownUser = errors.New("this tenant has no such user")
 
 // Users is what package users adds to a client.
 type Users struct {
