@@ -78,6 +78,15 @@ func (cfg *Config) checkHandler() (err error) {
 // exempt from the server's WriteTimeout, but ends if a write blocks for 10 seconds. Its event "inbox" has the members unread,
 // unseen and newestId.
 func (c *Client) Handler() http.Handler {
+	mux := http.NewServeMux()
+	for pattern, serve := range c.routes() {
+		mux.Handle(pattern, serve)
+	}
+	return httpserver.Routes(mux)
+}
+
+// routes returns new handlers by their patterns.
+func (c *Client) routes() map[string]http.HandlerFunc {
 	base := *c
 	base.tx, base.sqlTx = nil, nil
 	// Part of the pool stays free for the application, even when every client reconnects or link scanners follow a large mailing.
@@ -86,25 +95,26 @@ func (c *Client) Handler() http.Handler {
 		c: &base, tokens: semaphore.NewWeighted(max(size/2, 1)), links: semaphore.NewWeighted(max(size/4, 1)),
 		memory: quota.New(httpserver.OwnMemoryBytes),
 	}
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /me/inbox.js", serveComponent)
-	mux.Handle("GET /me/inbox/view", h.withToken(h.componentView))
-	mux.Handle("GET /me/inbox", h.withToken(h.inbox))
-	mux.Handle("POST /me/inbox/mark", h.withToken(h.mark))
-	mux.HandleFunc("GET /me/stream", func(w http.ResponseWriter, r *http.Request) {
-		c.streams.shutdown(r) // a shutdown may begin during authentication
-		h.withToken(h.stream)(w, r)
-	})
-	mux.Handle("GET /me/preferences", h.withToken(h.preferences))
-	mux.Handle("PATCH /me/preferences", h.withToken(h.setPreferences))
-	mux.Handle("GET /me/timing", h.withToken(h.timing))
-	mux.Handle("PATCH /me/timing", h.withToken(h.setTiming))
-	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/inbox/view", "/me/stream", "/me/preferences", "/me/timing"} {
-		mux.HandleFunc("OPTIONS "+path, h.preflight)
+	routes := map[string]http.HandlerFunc{
+		"GET /me/inbox.js":      serveComponent,
+		"GET /me/inbox/view":    h.withToken(h.componentView),
+		"GET /me/inbox":         h.withToken(h.inbox),
+		"POST /me/inbox/mark":   h.withToken(h.mark),
+		"GET /me/preferences":   h.withToken(h.preferences),
+		"PATCH /me/preferences": h.withToken(h.setPreferences),
+		"GET /me/timing":        h.withToken(h.timing),
+		"PATCH /me/timing":      h.withToken(h.setTiming),
+		"GET /me/page/{link}":   h.page,
+		"POST /me/page/{link}":  h.page,
+		"GET /me/stream": func(w http.ResponseWriter, r *http.Request) {
+			c.streams.shutdown(r) // a shutdown may begin during authentication
+			h.withToken(h.stream)(w, r)
+		},
 	}
-	mux.HandleFunc("GET /me/page/{link}", h.page)
-	mux.HandleFunc("POST /me/page/{link}", h.page)
-	return httpserver.Routes(mux)
+	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/inbox/view", "/me/stream", "/me/preferences", "/me/timing"} {
+		routes["OPTIONS "+path] = h.preflight
+	}
+	return routes
 }
 
 type handler struct {

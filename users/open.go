@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/errgroup"
@@ -282,11 +284,54 @@ func within(prefix string, err error) error {
 // their own credentials, so do not put mux behind authentication or CSRF protection.
 //
 // Call it in at least one process at Config.URL. [Open] cannot tell whether its links lead anywhere.
+//
+// Call it after adding your own routes, so that it can choose patterns that fit beside one such as "GET /". Like
+// [http.ServeMux.Handle], it panics if none fit, or if mux already has /me/ or /unsubscribe/.
 func (a *App) Mount(mux *http.ServeMux) {
-	mux.Handle("/me/", a.Users.Handler())
-	mux.Handle("/unsubscribe/", unsubscribe.Handler(a.Queue, unsubscribe.Options{
-		Logger: a.Users.core.Log, Templates: a.Users.cfg.Templates, SenderName: a.Users.cfg.SenderName,
-	}))
+	mount(mux, "/me/", a.Users.Handler(), slices.Sorted(maps.Keys(a.Users.routes())))
+
+	links := unsubscribe.Handler(a.Queue, unsubscribe.Options{
+		Logger:     a.Users.core.Log,
+		Templates:  a.Users.cfg.Templates,
+		SenderName: a.Users.cfg.SenderName,
+	})
+	mount(mux, "/unsubscribe/", links, []string{"GET /unsubscribe/{token}", "POST /unsubscribe/{token}"})
+}
+
+// mount uses the widest patterns that mux accepts, because no choice suits every mux. "/me/" conflicts with "GET /", but "GET /me/"
+// conflicts with "/me/profile". Only the exact routes fit beside "/{owner}/{project}".
+func mount(mux *http.ServeMux, prefix string, h http.Handler, routes []string) {
+	if tryHandle(mux, prefix, h) {
+		return
+	}
+
+	byMethod := map[string][]string{}
+	for _, route := range routes {
+		method, _, _ := strings.Cut(route, " ")
+		byMethod[method] = append(byMethod[method], route)
+	}
+
+	for method, exact := range byMethod {
+		// A narrower pattern would silently take over the application's own subtree.
+		_, own := mux.Handler(&http.Request{Method: method, URL: &url.URL{Path: prefix}})
+		if strings.Contains(own, prefix) && !strings.HasSuffix(own, "{$}") {
+			panic(fmt.Sprintf("users: cannot mount %s beside the pattern %q", prefix, own))
+		}
+		if tryHandle(mux, method+" "+prefix, h) {
+			continue
+		}
+
+		for _, route := range exact {
+			mux.Handle(route, h)
+		}
+	}
+}
+
+// tryHandle reports whether mux accepted the pattern. A ServeMux reveals a conflict only by a panic, which leaves it unchanged.
+func tryHandle(mux *http.ServeMux, pattern string, h http.Handler) (ok bool) {
+	defer func() { ok = recover() == nil }()
+	mux.Handle(pattern, h)
+	return true
 }
 
 // WorkerConfig returns a copy of the complete configuration, for notifyqtest.RunDue or for a worker that you run yourself.

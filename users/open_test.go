@@ -456,3 +456,43 @@ func TestReplacingACategoryOrUserNamesWhatItRemoved(t *testing.T) {
 	require.Equal(t, `This replaced a stored user and removed addresses.EMAIL; locale. `+
 		`This replaced the whole category "news" and removed via: {channel: PUSH}.`, warnings())
 }
+
+func TestMountWorksBesideTheApplicationsRoutes(t *testing.T) {
+	t.Parallel()
+	app := openApp(t, dbtest.New(t))
+	own := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })
+	muxWith := func(patterns ...string) *http.ServeMux {
+		mux := http.NewServeMux()
+		for _, pattern := range patterns {
+			mux.Handle(pattern, own)
+		}
+		app.Mount(mux)
+		return mux
+	}
+	respond := func(mux *http.ServeMux, request string) string {
+		method, path, _ := strings.Cut(request, " ")
+		response := httptest.NewRecorder()
+		mux.ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), method, path, nil))
+		return http.StatusText(response.Code) + " " + response.Header().Get("Content-Type")
+	}
+
+	alone := muxWith()
+	for _, patterns := range [][]string{
+		{"/"}, {"/me/profile"}, {"GET /"}, {"GET /", "GET /me/profile"}, {"GET /{path...}", "POST /", "OPTIONS /"}, {"/{owner}/{project}"},
+	} {
+		mux := muxWith(patterns...)
+		for _, request := range []string{
+			"GET /me/inbox.js", "HEAD /me/inbox.js", "GET /me/stream", "PATCH /me/timing", "OPTIONS /me/inbox", "POST /me/page/link",
+			"GET /unsubscribe/token", "POST /unsubscribe/token",
+		} {
+			require.Equal(t, respond(alone, request), respond(mux, request), "%s beside %s", request, patterns)
+		}
+	}
+
+	require.Contains(t, respond(muxWith("/me/profile"), "POST /me/profile"), "teapot")
+	require.Contains(t, respond(muxWith("GET /", "GET /me/profile"), "GET /me/profile"), "teapot")
+	require.Contains(t, respond(muxWith("GET /"), "GET /about"), "teapot")
+	require.Equal(t, respond(alone, "DELETE /me/other"), respond(muxWith("/"), "DELETE /me/other"))
+	require.Panics(t, func() { muxWith("/unsubscribe/") }, "the application's own links must not be taken over")
+	require.Panics(t, func() { muxWith("GET /", "POST /unsubscribe/") })
+}
