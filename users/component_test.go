@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -59,4 +60,28 @@ func TestPreferencePageNamesTheSender(t *testing.T) {
 	}
 	forged := signer{ref: s.signer().ref, secret: []byte("wrong")}.link(subject{})
 	require.NotContains(t, s.do("GET "+pagePath+forged, "").Body.String(), "acme")
+}
+
+func TestAChannelThatWaitsIsNotLabelledImmediately(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email})
+	for _, c := range []struct {
+		digest, delay time.Duration
+		locale, label string
+	}{
+		{0, 0, "en", "Immediately"},
+		{day, 0, "en", "Within 24 hours"},
+		{time.Second, 0, "en", "Within 1 minute"},
+		{time.Hour, 30 * time.Minute, "en", "Within 90 minutes"},
+		{day, time.Minute, "es", "En un plazo de 25 horas"},
+		{7 * day, 0, "de", "Innerhalb von 7 Tagen"},
+		{0, time.Hour, "fr", "Sous 1 heure"},
+	} {
+		via := Via{Channel: email, OfferDigestAt: "08:00", Digest: c.digest, Delay: c.delay}
+		require.NoError(t, s.all.SetCategory(s.ctx, "news", Category{Via: []Via{via}}))
+		require.NoError(t, s.Put(s.ctx, User{ID: "ann", Locale: c.locale}))
+
+		require.Contains(t, s.do("GET "+s.link(), "").Body.String(), `immediately" selected>`+c.label+"<")
+		require.Contains(t, s.call(s.token("ann"), "GET /me/inbox/view?preferences=true", "").Body.String(), `"label":"`+c.label+`"`)
+	}
 }

@@ -136,6 +136,8 @@ type offeredTiming struct {
 	Timing
 	quietOn []subject         // the channels that offer quiet hours
 	zones   map[string]string // by category, for those that offer anything
+
+	categories map[string]Category
 }
 
 const timingZonesSQL = `
@@ -153,6 +155,7 @@ func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID)
 	if err != nil || len(categories) == 0 {
 		return t, err
 	}
+	t.categories = categories
 	var name, zone string
 	err = c.query(ctx, q, timingZonesSQL, []any{c.tenant, ref, slices.Collect(maps.Keys(categories))}, []any{&name, &zone}, func() error {
 		t.zones[name] = zone

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
@@ -82,18 +83,40 @@ func timingView(words locale.Page, list []Preference, t *offeredTiming) *viewTim
 	return v
 }
 
-// frequencyView returns nil if ch is.
-func frequencyView(words locale.Page, ch *FrequencyChoice) *viewFrequency {
+// frequencyView returns nil unless s offers digests.
+func frequencyView(words locale.Page, timing *offeredTiming, s subject) *viewFrequency {
+	ch := timing.find(s)
 	if ch == nil {
 		return nil
 	}
+
+	cat := timing.categories[ch.Category]
+	via := cat.via(ch.Channel)
+	wait := via.Delay + via.Digest
+
 	at, _ := parseDigestTime(ch.DigestAt)
 	v := &viewFrequency{Label: words.Text("timing.frequency", "channel", channelLabel(words, ch.Channel)), Value: ch.Frequency}
 	for _, frequency := range frequencies {
 		label := words.Text("timing."+string(frequency), "time", policy.TimeOfDay(at.minute), "day", words.Text("day."+at.day.String()))
+		if frequency == Immediately && wait > 0 {
+			label = waitLabel(words, wait)
+		}
 		v.Options = append(v.Options, viewOption{frequency, label})
 	}
 	return v
+}
+
+// waitLabel returns a text such as "Within 24 hours". It rounds up, so that the text stays true.
+func waitLabel(words locale.Page, wait time.Duration) string {
+	in := func(unit time.Duration) int { return int((wait + unit - 1) / unit) }
+	switch {
+	case wait >= 2*day:
+		return words.Count("timing.days", in(day))
+	case wait >= 2*time.Hour, wait == time.Hour:
+		return words.Count("timing.hours", in(time.Hour))
+	default:
+		return words.Count("timing.minutes", in(time.Minute))
+	}
 }
 
 // maxColumns fit beside the categories' titles. With more channels, the page is laid out as on a phone.
@@ -126,7 +149,7 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (gr
 			groups = append(groups, viewGroup{Title: categoryTitle(words, &p), Text: cmp.Or(words.Text("description."+p.Category), p.Description)})
 		}
 		box := viewBox{Value: p.Category + " " + string(p.Channel), Label: channelLabel(words, p.Channel), On: p.Enabled, Fixed: p.Essential}
-		box.Frequency = frequencyView(words, timing.find(p.subject()))
+		box.Frequency = frequencyView(words, timing, p.subject())
 		switch {
 		case p.Blocked != "":
 			box.Note, box.Blocked = blockedNote(words, p.Blocked), true

@@ -174,7 +174,7 @@ type frequencyChoice struct {
 	_         struct{}        `additionalProperties:"true"` // it is also in responses
 	Category  string          `json:"category"`
 	Channel   notifyq.Channel `json:"channel"`
-	Frequency users.Frequency `json:"frequency" enum:"immediately,daily,weekly"`
+	Frequency users.Frequency `json:"frequency" enum:"immediately,daily,weekly" doc:"With immediately, the channel's own delay and digest still apply"`
 	DigestAt  string          `json:"digestAt,omitempty" readOnly:"true" doc:"The day of a weekly digest and the time of both, such as Monday 08:00"`
 }
 
