@@ -474,6 +474,9 @@ type WorkerStats struct {
 	Suppressed             int64 // cancelled because the recipient is on the suppression list
 	LeaseLost              int64 // results discarded because the lease was lost
 	Recovered              int64 // expired claims that this worker recovered
+	// IsolatedFailures is the part of Failed and DeadLettered that shows no incident. It counts expiries in quiet hours or before a
+	// fallback's turn. It also counts a user's repeated failures, while fewer than five users had any in 15 minutes.
+	IsolatedFailures int64
 	// Waiting jobs are claimed but not started. Unrecorded jobs have an outcome that is not yet written.
 	Waiting, Running, Unrecorded int
 	// PolledAt is when the worker last looked for due jobs or found itself full, and zero before that. In a healthy
@@ -530,6 +533,7 @@ func (w *Worker) Stats() WorkerStats {
 	stats.Unrecorded = c.Unrecorded
 	stats.PolledAt = c.PolledAt
 	stats.Suppressed = c.Suppressed
+	stats.IsolatedFailures = c.Isolated
 	stats.Doubted = make(map[Channel]bool, len(c.CircuitOpen))
 	for channel, open := range c.CircuitOpen {
 		stats.Doubted[Channel(channel)] = open

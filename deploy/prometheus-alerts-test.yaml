@@ -102,6 +102,15 @@ tests:
     alert_rule_test:
       - {alertname: NotifyqGivingUp, eval_time: 2h, exp_alerts: []}
 
+  - name: jobs expire in their users' quiet hours
+    interval: 30s
+    input_series:
+      - {series: 'notifyq_worker_outcomes_total{outcome="sent",namespace="a"}', values: 0+1x240}
+      - {series: 'notifyq_worker_outcomes_total{outcome="failed",namespace="a"}', values: 0+5x240}
+      - {series: 'notifyq_worker_isolated_failures_total{namespace="a"}', values: 0+5x240}
+    alert_rule_test:
+      - {alertname: NotifyqGivingUp, eval_time: 2h, exp_alerts: []}
+
   - name: of three channels with due jobs, one is served, one paused and one unserved
     interval: 30s
     input_series:

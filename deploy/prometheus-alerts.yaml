@@ -187,11 +187,15 @@ groups:
           runbook_url: https://github.com/notifyq/notifyq/blob/main/docs/reference/alerts.md#notifyqretrying
       - alert: NotifyqGivingUp
         # Requires ten failures, so that one bad address at low traffic does not page.
+        # Isolated failures are subtracted inside the sum, because older workers do not export them.
         expr: |
-          sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"failed|dead_lettered"}[15m]))
-            / sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"sent|failed|dead_lettered"}[15m])) > 0.05
+          sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"failed|dead_lettered"}[15m])
+                              or -rate(notifyq_worker_isolated_failures_total[15m]))
+            / sum by (namespace) (rate(notifyq_worker_outcomes_total{outcome=~"sent|failed|dead_lettered"}[15m])
+                                  or -rate(notifyq_worker_isolated_failures_total[15m])) > 0.05
           and on (namespace)
-            sum by (namespace) (increase(notifyq_worker_outcomes_total{outcome=~"failed|dead_lettered"}[15m])) >= 10
+            sum by (namespace) (increase(notifyq_worker_outcomes_total{outcome=~"failed|dead_lettered"}[15m])
+                                or -increase(notifyq_worker_isolated_failures_total[15m])) >= 10
         for: 10m
         labels: {severity: page}
         annotations:

@@ -96,6 +96,7 @@ func (t *totals) addCounters(s *notifyq.WorkerStats) {
 	t.Released += s.Released
 	t.Deferred += s.Deferred
 	t.Suppressed += s.Suppressed
+	t.IsolatedFailures += s.IsolatedFailures
 	t.LeaseLost += s.LeaseLost
 	t.Recovered += s.Recovered
 	addRelayCounters(&t.Relay, &s.Relay)

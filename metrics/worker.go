@@ -13,7 +13,7 @@ type workerCollector struct {
 	running *running
 
 	claimed, outcomes, recovered, jobs, polled, draining, circuitOpen *prometheus.Desc
-	deliveries, late                                                  *prometheus.Desc
+	deliveries, late, isolated                                        *prometheus.Desc
 	tenantWebhooks                                                    *prometheus.Desc
 	relayClaimed, relayEvents, relaySending, relayPolled              *prometheus.Desc
 }
@@ -26,6 +26,8 @@ func newWorkerCollector(running *running) *workerCollector {
 			"Outcomes of the jobs claimed by this process: sent, retried, failed, dead_lettered, released, suppressed, "+
 				"deferred (by a rate limit) or lease_lost (the result was discarded).", "outcome"),
 		recovered: desc("worker_recovered_total", "Jobs that this process recovered after another worker's lease expired."),
+		isolated: desc("worker_isolated_failures_total",
+			"Failed or dead-lettered jobs that show no incident, such as expiries in quiet hours and one user's repeated failures."),
 		jobs: desc("worker_jobs",
 			"Jobs held by this process, by state: waiting, running or unrecorded (the result is not yet written to the database).", "state"),
 		polled:      desc("worker_poll_age_seconds", "Time since the worker last polled for due jobs."),
@@ -48,7 +50,7 @@ func newWorkerCollector(running *running) *workerCollector {
 func (c *workerCollector) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		c.claimed, c.outcomes, c.recovered, c.jobs, c.polled, c.draining, c.circuitOpen, c.deliveries, c.late, c.relayClaimed,
-		c.relayEvents, c.relaySending, c.relayPolled, c.tenantWebhooks,
+		c.relayEvents, c.relaySending, c.relayPolled, c.tenantWebhooks, c.isolated,
 	} {
 		to <- d
 	}
@@ -76,6 +78,7 @@ func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.
 		to <- counter(c.outcomes, float64(n), outcome)
 	}
 	to <- counter(c.recovered, float64(s.Recovered))
+	to <- counter(c.isolated, float64(s.IsolatedFailures))
 	to <- gauge(c.jobs, float64(s.Waiting), "waiting")
 	to <- gauge(c.jobs, float64(s.Running), "running")
 	to <- gauge(c.jobs, float64(s.Unrecorded), "unrecorded")

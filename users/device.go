@@ -42,7 +42,7 @@ type Device struct {
 func (c *Client) webhookContact(id string, d Device) (contact, error) {
 	hook := chathook.URL(chathook.Subscription(d.WebhookURL)) // as the provider reads it
 	sum := sha256.Sum256([]byte(c.tenant + "\n" + id + "\n" + hook))
-	name := "webhook-" + hex.EncodeToString(sum[:8])
+	name := store.WebhookDevicePrefix + hex.EncodeToString(sum[:8])
 	_, rule := httpclient.Anywhere.SecureTarget(hook)
 	switch {
 	case rule != "":

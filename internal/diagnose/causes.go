@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -201,7 +202,29 @@ func (s *jobState) expiredText() string {
 	if s.inDoubt() {
 		return text + "."
 	}
-	return text + " before it could be sent."
+
+	switch s.expiredDuring() {
+	case CauseUserTiming:
+		return text + ", during the user's quiet hours."
+	case CauseQuietHours:
+		return text + ", during the quiet hours of the " + s.Job.Category + " category."
+	default:
+		return text + " before it could be sent."
+	}
+}
+
+// expiredDuring returns the wait that outlasted an expired job, or "". A finished job keeps it only for quiet hours.
+func (s *jobState) expiredDuring() CauseCode {
+	switch job := &s.Job; {
+	case job.LastError != "":
+		return ""
+	case job.Status != store.StatusPending:
+		return CauseCode(job.ErrorCode)
+	case job.NextAttemptAt.Before(job.ExpiresAt):
+		return ""
+	default:
+		return waitCode(job.WaitsFor)
+	}
 }
 
 func describeGroupPaused(s *jobState) Cause {
@@ -466,8 +489,13 @@ func describeFailed(s *jobState) Cause {
 	if s.Job.Reason == reasonExpired {
 		return Cause{Text: s.expiredText(), Advice: s.sendAgain()}
 	}
+
+	rejected := "The provider permanently rejected the job"
+	if s.Job.User != "" && s.Job.ErrorCode != "" && strings.HasPrefix(s.Job.Recipient, store.WebhookDevicePrefix) {
+		rejected = "The user's chat webhook permanently rejected the job with the code " + s.Job.ErrorCode
+	}
 	return Cause{
-		Text: s.afterRedrive() + "The provider permanently rejected the job at " + formatTime(s.Job.FinishedAt) + ".",
+		Text: s.afterRedrive() + rejected + " at " + formatTime(s.Job.FinishedAt) + ".",
 		// A redrive sends the same payload to the same recipient, so the advice covers both cases.
 		Advice: s.redrive("If the recipient or payload is wrong, schedule a corrected notification. Otherwise, fix the error and redrive it."),
 	}

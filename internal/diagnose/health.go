@@ -315,7 +315,7 @@ func (s *snapshot) resultProblems() (all []Problem) {
 			p.Text += fmt.Sprintf(" Fallbacks have taken the place of %d.", r.Replaced)
 		}
 		switch lost := r.Failed - r.Replaced; {
-		case lost >= manyFailures && r.Failed > r.Sent:
+		case lost >= manyFailures && lost-r.Repeated >= store.ManyUsers && r.Failed > r.Sent:
 			p.Level = LevelCritical
 		case failing < repeatedFailures || failing <= r.Sent:
 			continue

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,7 +13,38 @@ import (
 type counters struct {
 	claimed, sent, retried, failed, deadLettered, released, deferred, leaseLost, recovered atomic.Int64
 	polledAt                                                                               atomic.Pointer[time.Time] // nil: never
-	suppressed                                                                             atomic.Int64
+	suppressed, isolated                                                                   atomic.Int64
+	failing                                                                                failingUsers
+}
+
+// failureWindow is that of the NotifyqGivingUp alert.
+const failureWindow = 15 * time.Minute
+
+// failingUsers remembers the latest users whose jobs have failed, up to store.ManyUsers.
+type failingUsers struct {
+	mu     sync.Mutex
+	latest []userFailure // oldest first
+}
+
+type userFailure struct {
+	user store.UserKey
+	at   time.Time
+}
+
+// add notes a failure. It is isolated if the same user had one before, and few others did.
+func (f *failingUsers) add(user store.UserKey, now time.Time) (isolated bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	f.latest = slices.DeleteFunc(f.latest, func(u userFailure) bool { return now.Sub(u.at) > failureWindow })
+	same := func(u userFailure) bool { return u.user == user }
+	isolated = len(f.latest) < store.ManyUsers && slices.ContainsFunc(f.latest, same)
+
+	f.latest = append(slices.DeleteFunc(f.latest, same), userFailure{user, now})
+	if len(f.latest) > store.ManyUsers {
+		f.latest = slices.Delete(f.latest, 0, 1)
+	}
+	return isolated
 }
 
 // Counts is a snapshot of the counters and the claimed jobs.
@@ -22,7 +54,7 @@ type Counts struct {
 	PolledAt                                                                               time.Time       // zero: never
 	CircuitOpen                                                                            map[string]bool // by channel
 	Deliveries                                                                             map[string]Deliveries
-	Suppressed                                                                             int64
+	Suppressed, Isolated                                                                   int64
 }
 
 // Counts reads the counters.
@@ -31,7 +63,7 @@ func (e *Engine) Counts() Counts {
 	counts := Counts{
 		Claimed: c.claimed.Load(), Sent: c.sent.Load(), Retried: c.retried.Load(), Failed: c.failed.Load(),
 		DeadLettered: c.deadLettered.Load(), Released: c.released.Load(), Deferred: c.deferred.Load(),
-		LeaseLost: c.leaseLost.Load(), Recovered: c.recovered.Load(), Suppressed: c.suppressed.Load(),
+		LeaseLost: c.leaseLost.Load(), Recovered: c.recovered.Load(), Suppressed: c.suppressed.Load(), Isolated: c.isolated.Load(),
 	}
 	if at := c.polledAt.Load(); at != nil {
 		counts.PolledAt = *at
@@ -59,6 +91,9 @@ func (c *counters) count(o *outcome) {
 			c.failed.Add(1)
 		} else {
 			c.deadLettered.Add(1)
+		}
+		if o.job.User != "" && c.failing.add(store.UserKey{Tenant: o.job.Tenant, ID: o.job.User}, time.Now()) {
+			c.isolated.Add(1)
 		}
 	case expiredUnsent, failedByCheck:
 		c.failed.Add(1)

@@ -49,7 +49,11 @@ type Queue struct {
 }
 
 // Changes counts the jobs that a step changed.
-type Changes struct{ Requeued, DeadLettered, Expired, Redriven, Resumed int }
+type Changes struct {
+	Requeued, DeadLettered, Expired, Redriven, Resumed int
+
+	Isolated int // part of Expired; see store.Expired
+}
 
 // Tasks returns the queue's tasks.
 func (q Queue) Tasks() []Task {
@@ -123,11 +127,11 @@ func (q Queue) expire(ctx context.Context) (byPolicy bool) {
 	q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
 		expired, inUse, err := q.Store.Expire(ctx, q.Pool, limit, q.Events)
 		byPolicy = inUse
-		q.Changed(Changes{Expired: len(expired)})
-		for _, id := range expired {
+		q.Changed(Changes{Expired: len(expired.IDs), Isolated: expired.Isolated})
+		for _, id := range expired.IDs {
 			q.Logger.Warn("job.fail", "jobId", id, "reason", "expired")
 		}
-		return len(expired), err
+		return len(expired.IDs), err
 	})
 	return byPolicy
 }

@@ -82,3 +82,6 @@ func (s *Store) hideLongDeadDevices(ctx context.Context, q Querier, added []Supp
 		return rows.Err()
 	})
 }
+
+// WebhookDevicePrefix starts the name of a user's chat webhook, which is the recipient of its jobs.
+const WebhookDevicePrefix = "webhook-"

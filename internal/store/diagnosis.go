@@ -304,11 +304,15 @@ func warnedSQL(warning string) string {
        coalesce(max(o.warning)` + filter + `, '')`
 }
 
+// ManyUsers is how many users' jobs must fail before that is an incident. Fewer can simply have broken webhooks or addresses.
+const ManyUsers = 5
+
 // Results counts a channel's recent jobs by the result of their last attempt.
 type Results struct {
 	Channel                string
 	Sent, Retrying, Failed int
 	Replaced               int // the failed jobs whose fallbacks have started
+	Repeated               int // the other failed jobs that are not their user's first
 	Unlinked               int // the sent jobs with WarningNoLink
 	Ignored, WrongCategory Warned
 	Refused                int       // the retrying jobs that have an account error
@@ -329,22 +333,25 @@ const supersededSQL = `(n.fallback_for is null and n.fallback_state is not disti
 // A redriven job keeps its last error, but is not retrying until it fails again.
 const retryingSQL = `q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)`
 
-// A recipient that is not allowed says nothing about the channel.
+const lostByUserSQL = `n.user_id is not null and o.status in ({failed}, {dead_lettered}) and not ` + supersededSQL
+
+// A recipient that is not allowed says nothing about the channel, and neither does an expiry in quiet hours.
 var resultsTemplate = `
 select n.channel, count(*) filter (where o.status = {sent}),
        count(*) filter (where ` + retryingSQL + `),
        count(*) filter (where o.status in ({failed}, {dead_lettered})),
        count(*) filter (where o.status in ({failed}, {dead_lettered}) and ` + supersededSQL + `),
+       count(*) filter (where ` + lostByUserSQL + `) - count(distinct n.tenant || chr(10) || n.user_id) filter (where ` + lostByUserSQL + `),
        count(*) filter (where strpos(o.warning, '` + WarningNoLink + `') > 0),
        ` + warnedSQL(WarningIgnored) + `,
        ` + warnedSQL(WarningCategory) + `,
        count(*) filter (where q.refused_at is not null and ` + retryingSQL + `),
        coalesce(max(n.id::text collate "C") filter (where ` + retryingSQL + `), '` + uuid.Nil.String() + `')::uuid
-  from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
+  from (select x.id, x.tenant, x.channel, x.user_id, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
   left join @notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.warning, o.finished_at from @notification_outcomes o where o.id = n.id offset 0) o
+  left join lateral (select o.status, o.reason, o.error_code, o.warning, o.finished_at from @notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = {sent} or not ` + irrelevantFailureSQL + `)
-   and o.reason is distinct from '` + ReasonNotAllowed + `'
+   and o.reason is distinct from '` + ReasonNotAllowed + `' and not ` + expiredInQuietHoursSQL + `
  where $1::text is null or n.tenant = $1
  group by n.channel`
 
@@ -358,7 +365,7 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.resultsText(tenant), []any{tenant, resultsSample, micros(window)}, func(row pgx.CollectableRow) error {
 			var r Results
-			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &r.Unlinked,
+			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &r.Repeated, &r.Unlinked,
 				&r.Ignored.Jobs, (*[16]byte)(&r.Ignored.Job), &r.Ignored.Warning,
 				&r.WrongCategory.Jobs, (*[16]byte)(&r.WrongCategory.Job), &r.WrongCategory.Warning,
 				&r.Refused, (*[16]byte)(&r.RetryingJob))

@@ -29,6 +29,22 @@ const (
 	jobUnexpiredSQL = `coalesce(` + expirySQL + ` > statement_timestamp(), true)`
 )
 
+// The error codes of an expired job that quiet hours kept from being sent. They equal the codes of the causes in Explain.
+const (
+	CodeQuietHours = "quiet_hours" // the category's
+	CodeUserTiming = "user_timing" // the user's own
+)
+
+const (
+	// quietCodeSQL is one of those codes for the expired queue row q, or NULL. If the quiet hours ended in time, or an attempt has
+	// failed, they are not the cause.
+	quietCodeSQL = `case when q.last_error is null and q.next_attempt_at >= q.expires_at and ` + waitsForCategorySQL + ` then
+           case split_part(q.waits_for, ' ', 3) when 'quiet' then '` + CodeQuietHours + `' when 'user' then '` + CodeUserTiming + `' end end`
+
+	// expiredInQuietHoursSQL is true if the outcome o has one of the codes.
+	expiredInQuietHoursSQL = `(o.reason = 'expired' and o.error_code in ('` + CodeQuietHours + `', '` + CodeUserTiming + `')) is true`
+)
+
 var expiriesSQL = register(`
 select n.id, ` + expirySQL + `, q.locked_at, statement_timestamp()
   from @notifications n left join @notification_queue q on q.id = any(array[n.id]) where n.id = any($1::uuid[])`)

@@ -278,7 +278,9 @@ with over as materialized (
                   and (o.status + 0 = {sent} or o.status + 0 = {cancelled} and o.reason is distinct from 'suppressed'
                        and (o.reason = '`+ReasonUnreachable+`' and o.error_code in ('`+CodeNoContact+`', '`+CodeAddressChanged+`')) is not true
                        or o.reason = 'ambiguous' and n.on_ambiguous & {park} > 0) offset 0
-           ) then 'fallback_unused' end) as cancelled
+           ) then 'fallback_unused' end) as cancelled,
+           `+quietCodeSQL+` as quiet_code,
+           q.waits_for = 'fallback' and q.next_attempt_at >= q.expires_at as never_due
       from @notification_queue q
      where q.status = {pending} and q.expires_at is not null and q.expires_at <= statement_timestamp()
        and (q.waits_for is distinct from 'fallback' or not exists (
@@ -288,20 +290,30 @@ with over as materialized (
      limit $1
        for update of q skip locked
 ), {end}, delivery as ({deliveries})
-select array(select id from gone where status = {failed}), `+anyExpireAfterSQL, "{deliveries}", fanOutGoneSQL("status", "reason"), "{end}", ending{
+select array(select id from gone where status = {failed}),
+       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due)),
+       `+anyExpireAfterSQL, "{deliveries}", fanOutGoneSQL("status", "reason"), "{end}", ending{
 	rows: `using over where q.id = any(array[over.id])`,
 	set: outcomeValues{
 		"status": `case when over.cancelled is null then {failed} else {cancelled} end`, "reason": `coalesce(over.cancelled, 'expired')`,
+		"error_code": `coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code)`,
 	},
 	freeSlot: slotIsUnused,
 	eventIf:  `$2`, skipExistingEvent: true,
 }.ctes())
 
+// Expired describes the jobs that Expire has failed.
+type Expired struct {
+	IDs []uuid.UUID
+	// Isolated counts those that expired in quiet hours, and the fallbacks that expired before their turn.
+	Isolated int
+}
+
 // Expire ends up to limit waiting jobs that have expired, and returns those that have failed. byPolicy reports
 // whether any policy has an expiry, which saves a statement while none does.
-func (s *Store) Expire(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (ids []uuid.UUID, byPolicy bool, err error) {
+func (s *Store) Expire(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (failed Expired, byPolicy bool, err error) {
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(expireSQL), limit, events).QueryRow(func(row pgx.Row) error { return row.Scan(&ids, &byPolicy) })
+		b.Queue(s.sql(expireSQL), limit, events).QueryRow(func(row pgx.Row) error { return row.Scan(&failed.IDs, &failed.Isolated, &byPolicy) })
 	})
-	return ids, byPolicy, err
+	return failed, byPolicy, err
 }

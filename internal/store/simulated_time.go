@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/google/uuid"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
@@ -73,8 +74,26 @@ func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration
 			s.shiftDays(&b, midnights)
 		}
 		b.Queue(s.expand(addAdvanceSQL), micros(d))
-		return tx.SendBatch(ctx, &b).Close()
+		if err := tx.SendBatch(ctx, &b).Close(); err != nil {
+			return err
+		}
+
+		return s.markExpiredWaits(ctx, tx)
 	})
+}
+
+const waitingForCategorySQL = `select q.id from @notification_queue q where ` + waitsForCategorySQL
+
+// markExpiredWaits does what maintenance would have done as the time passed. Otherwise, a worker could claim a job that expired
+// in quiet hours, and the claim would erase why it had waited.
+func (s *Store) markExpiredWaits(ctx context.Context, tx pgx.Tx) error {
+	waiting, err := collect(ctx, tx, s.expand(waitingForCategorySQL), nil, pgx.RowTo[uuid.UUID])
+	if err != nil || len(waiting) == 0 {
+		return err
+	}
+
+	_, err = tx.Exec(ctx, s.sql(markExpiredSQL), uuids(waiting))
+	return err
 }
 
 // AwaitUsage waits until the slots under category limits that are within a second of age have reached it.

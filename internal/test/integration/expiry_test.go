@@ -103,7 +103,7 @@ func TestRunningDeliveryIsNotExpired(t *testing.T) {
 	b.expire(id)
 	over, _, err := b.store.Expire(t.Context(), b.Pool, 10, false)
 	require.NoError(t, err)
-	require.Empty(t, over)
+	require.Empty(t, over.IDs)
 	respondAll(t, results, 1, nil)
 	b.await(id, notifyq.StatusSent)
 }

@@ -430,7 +430,7 @@ func (m *model) expire(r *rapid.T) {
 	}
 	got, _, err := m.b.store.Expire(m.ctx, m.b.Pool, 10, true)
 	require.NoError(r, err)
-	require.ElementsMatch(r, over, got)
+	require.ElementsMatch(r, over, got.IDs)
 }
 
 func (m *model) comeDue(r *rapid.T) {

@@ -76,8 +76,8 @@ func TestSensitivePayloadIsErasedWithoutAWorker(t *testing.T) {
 		},
 		"expiry": func(ids []uuid.UUID) {
 			b.exec(`update @notification_queue set expires_at = now() where id = any($1)`, ids)
-			ids, _, err := b.store.Expire(ctx, b.Pool, 10, true)
-			ok(ids, err)
+			expired, _, err := b.store.Expire(ctx, b.Pool, 10, true)
+			ok(expired.IDs, err)
 		},
 		"recovery": func(ids []uuid.UUID) {
 			b.crash(2)

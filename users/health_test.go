@@ -1,0 +1,114 @@
+package users_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/notifyqtest"
+	"github.com/notifyq/notifyq/users"
+)
+
+// incidents returns the critical problems that the operator and the tenant acme see. No worker runs between the tests' steps.
+func (a *app) incidents() (codes []notifyq.ProblemCode) {
+	a.t.Helper()
+	for _, queue := range []*notifyq.Client{a.queue, a.queue.ForTenant("acme")} {
+		health, err := queue.Health(a.t.Context(), notifyq.HealthParams{Timeout: patience})
+		require.NoError(a.t, err)
+		require.Empty(a.t, health.Unchecked)
+
+		for _, p := range health.Problems {
+			if p.Level == notifyq.HealthCritical && p.Code != notifyq.ProblemNoWorker {
+				codes = append(codes, p.Code)
+			}
+		}
+	}
+	return codes
+}
+
+var channelFailsForBoth = []notifyq.ProblemCode{notifyq.ProblemChannelFailing, notifyq.ProblemChannelFailing}
+
+// explainFailure returns the first cause of the newest failed job.
+func (a *app) explainFailure() string {
+	a.t.Helper()
+	page, err := a.queue.List(a.t.Context(), notifyq.ListParams{Status: notifyq.StatusFailed})
+	require.NoError(a.t, err)
+	require.NotEmpty(a.t, page.Jobs)
+
+	explained, err := a.queue.Explain(a.t.Context(), page.Jobs[0].ID)
+	require.NoError(a.t, err)
+	return explained.Causes[0].Text
+}
+
+func TestAnExpiryInQuietHoursIsNoIncident(t *testing.T) {
+	t.Parallel()
+	nights := []notifyq.QuietHours{{From: night.From, Until: night.Until}}
+	for name, c := range map[string]struct {
+		policy    notifyq.Policy
+		cause     string
+		incidents []notifyq.ProblemCode
+	}{
+		"the users' own": {
+			policy: notifyq.Policy{ExpireAfter: time.Hour},
+			cause:  "during the user's quiet hours",
+		},
+		"the category's": {
+			policy: notifyq.Policy{ExpireAfter: time.Hour, QuietHours: nights},
+			cause:  "during the quiet hours of the news category",
+		},
+		"an outage after they ended": {
+			policy:    notifyq.Policy{ExpireAfter: 9 * time.Hour},
+			cause:     "before it could be sent",
+			incidents: channelFailsForBoth,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t, offersQuiet)
+			acme := a.tenant("acme")
+			c.policy.TimeZone = tokyo
+			a.setPolicy(c.policy)
+			a.runAt("Mon 23:00")
+
+			var ids []string
+			for i := range 12 {
+				id := fmt.Sprint("user", i)
+				ids = append(ids, id)
+				acme.put(person(id, fmt.Sprintf("+120255501%02d", i)))
+				acme.chooseQuiet(id, night)
+			}
+			acme.notify(news("late", ids...))
+			require.Empty(t, a.run(0))
+
+			require.NoError(t, notifyqtest.Advance(t.Context(), a.pool, a.db.Schema, 10*time.Hour))
+			require.Empty(t, a.run(0))
+			require.Equal(t, c.incidents, a.incidents())
+			require.Contains(t, a.explainFailure(), c.cause)
+		})
+	}
+}
+
+func TestOneFailingWebhookIsNoIncidentButManyAre(t *testing.T) {
+	t.Parallel()
+	c := newChatApp(t, users.Via{Channel: chat})
+	acme := c.tenant("acme")
+
+	c.connect("acme", "ann", "invalid")
+	for i := range 10 {
+		acme.notify(news(fmt.Sprint("notice", i), "ann"))
+	}
+	c.run(0)
+	require.Empty(t, c.incidents())
+	require.Contains(t, c.explainFailure(), "The user's chat webhook permanently rejected the job with the code 400")
+
+	team := []string{"ben", "cai", "dan", "eve"}
+	for _, id := range team {
+		c.connect("acme", id, "invalid")
+	}
+	acme.notify(news("many", team...))
+	c.run(0)
+	require.Equal(t, channelFailsForBoth, c.incidents())
+}
