@@ -54,7 +54,7 @@ type Health struct {
 // Reminder is a task that is not urgent yet.
 type Reminder struct {
 	// Code is "key_expiring" for an API key that expires soon, or "no_retention" for a large history that no worker deletes.
-	// Later releases may add codes.
+	// "no_reserve" is for a backlog limit that quiet hours can fill. Later releases may add codes.
 	//
 	// Up to 20 keys are listed, from 14 days before they expire. A short-lived key is listed only in the last third of its
 	// lifetime, or on its last day. A tenant sees its own keys, without their names. "no_retention" uses PostgreSQL's

@@ -398,6 +398,9 @@ func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
 	for _, q := range p.QuietHours {
 		t.Channels = append(t.Channels, string(q.Channel))
 	}
+	if len(p.QuietHours) > 0 || p.ExpireAfter > 0 {
+		t.Waits = &diagnose.Waits{Tenant: ps.c.tenant, Categories: []string{key.Category}}
+	}
 	ps.c.warn(ctx, "change policy", t)
 }
 

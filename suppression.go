@@ -160,7 +160,7 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 	})
 }
 
-// addTarget adds an entry's tenant and channel to t.
+// addTarget adds an entry's tenant, channel and category to t.
 func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 	if s.Tenant == "" && !s.AllTenants && ss.c.tenant == nil {
 		t.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
@@ -179,6 +179,9 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 	t.Stored = store.HasSuppressions
 	add(&t.Tenants, cmp.Or(s.Tenant, ss.c.tenantName()))
 	add(&t.Channels, string(s.Channel))
+	if s.Category != "" {
+		add(&t.Suppressed, s.Category)
+	}
 }
 
 // AddMany adds any number of entries in one transaction, and returns how many were new or extended. It stores nothing if

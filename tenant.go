@@ -312,6 +312,11 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			if stored.Paused {
 				t.Items.Tenant, t.ItemsWarning = tenant, "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
 			}
+			if tenant == store.DefaultLimits {
+				t.Waits = &diagnose.Waits{}
+			} else if stored.Effective.Backlog > 0 {
+				t.Waits = &diagnose.Waits{Tenant: &tenant}
+			}
 			c.warn(ctx, "change limits", t)
 		},
 	})

@@ -54,6 +54,7 @@ func TestSuppressionCSVStaysWithinTheTenant(t *testing.T) {
 	upload("reason=r", file+"nobody;spam").requireFault(t, "line 4")
 	require.Equal(t, http.StatusUnsupportedMediaType, s.post(t, "/suppressions/import", "{}", bearer(acmeAll)...).status)
 	require.Equal(t, http.StatusOK, upload("dryRun=true", file).status)
+	require.Contains(t, upload("dryRun=true&type=unsubscribe", "Email,Category\nann@example.com,Customer").body, `the category \"Customer\"`)
 	require.JSONEq(t, `{"rows":2,"added":1,"skipped":1,"undated":0}`, upload("reason=r", file).body)
 
 	exported := s.get(t, "/suppressions/export?type=bounce", bearer(acmeAll)...)

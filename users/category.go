@@ -177,6 +177,9 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	if err == nil {
 		c.warnOfChannels(ctx, "set category", "Via", cat.channelNames()...)
 		c.warnOfURL(ctx, "set category")
+		if slices.ContainsFunc(cat.Via, Via.offersTiming) {
+			c.warnOfWaits(ctx, "set category", name)
+		}
 		if removed != nil {
 			c.warnAlways(ctx, "set category", loss.Warning(fmt.Sprintf("the whole category %q", name), removed))
 		}

@@ -11,6 +11,8 @@
 //   - A user without Addresses replaces one who had some.
 //   - No channel of the category uses an entry of Notice.Extra, or a category with PUSH misses a device on a channel such as IOS.
 //   - Config.URL ends in /me.
+//   - A category's notices can expire before the digests that it offers.
+//   - A category has quiet hours, and a tenant's backlog limit has no reserve for login codes.
 //   - A declaration differs from an operator's change, or reverts a later declaration.
 //
 // They are logged even if the caller collects them with [notifyq.Client.WithWarnings]. Except for declarations, each text is

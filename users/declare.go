@@ -55,6 +55,14 @@ func (c *Client) declare(ctx context.Context, all map[string]Declaration) error 
 			c.warnAlways(ctx, "open", text)
 		}
 	}
+
+	var waiting []string
+	for name, d := range all {
+		if len(d.Policy.QuietHours) > 0 || slices.ContainsFunc(d.Via, Via.offersTiming) {
+			waiting = append(waiting, name)
+		}
+	}
+	c.warnOfWaits(ctx, "open", waiting...)
 	return nil
 }
 

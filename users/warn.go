@@ -12,7 +12,10 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/loss"
 	"github.com/notifyq/notifyq/internal/base/suggest"
+	"github.com/notifyq/notifyq/internal/base/timing"
+	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 const (
@@ -64,6 +67,31 @@ func (c *Client) warnOfURL(ctx context.Context, action string) {
 		if strings.HasSuffix(c.cfg.URL, path) {
 			c.warn(ctx, action, fmt.Sprintf("Config.URL or PUBLIC_URL ends in %s, but links add %s to it, so they probably lead nowhere. Remove %[1]s.", path, pagePath))
 		}
+	}
+}
+
+// warnOfWaits checks the stored categories' quiet hours and digests against backlog limits and expiries.
+func (c *Client) warnOfWaits(ctx context.Context, action string, names ...string) {
+	if len(names) == 0 {
+		return
+	}
+	if !c.joined() { // a timeout would end the caller's transaction
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timing.WarningTimeout)
+		defer cancel()
+	}
+
+	var found []string
+	err := c.read(ctx, action, func(q store.Querier) (err error) {
+		found, err = diagnose.Reader{Store: c.core.Store}.WaitWarnings(ctx, q, diagnose.Waits{Categories: names})
+		return err
+	})
+	if err != nil {
+		c.core.Log.DebugContext(ctx, "operation.check_failed", "action", action, "error", err)
+	}
+
+	for _, text := range found {
+		c.warn(ctx, action, text)
 	}
 }
 

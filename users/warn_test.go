@@ -1,11 +1,16 @@
 package users_test
 
 import (
+	"context"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/suppressioncsv"
 	"github.com/notifyq/notifyq/users"
 )
 
@@ -22,4 +27,167 @@ func TestNotifyWarnsOfDevicesThatPushDoesNotCover(t *testing.T) {
 	}
 	require.Empty(t, warningsAfter("PUSH.ios"))
 	require.Contains(t, warningsAfter("IOS"), `The category "news" skips devices on "IOS"`)
+}
+
+// warningsOf returns the warnings of a call that succeeds.
+func (a *app) warningsOf(call func(context.Context) error) string {
+	a.t.Helper()
+	ctx, warnings := a.queue.WithWarnings(a.t.Context())
+	require.NoError(a.t, call(ctx))
+	return warnings()
+}
+
+func (a *app) warningsOfCategory(via users.Via) string {
+	a.t.Helper()
+	return a.warningsOf(func(ctx context.Context) error {
+		return a.SetCategory(ctx, "news", users.Category{Via: []users.Via{via}})
+	})
+}
+
+func (a *app) warningsOfPolicy(p notifyq.Policy) string {
+	a.t.Helper()
+	return a.warningsOf(func(ctx context.Context) error { return a.queue.Policies().Set(ctx, "news", p, op) })
+}
+
+func (a *app) warningsOfLimits(tenant string, limits notifyq.TenantLimits) string {
+	a.t.Helper()
+	return a.warningsOf(func(ctx context.Context) error { return a.queue.Limits().Set(ctx, tenant, limits, op) })
+}
+
+func (a *app) warningsOfOpen(via users.Via, p notifyq.Policy) string {
+	a.t.Helper()
+	setup := newSetup(a.t, a.db, func(_ *users.Setup, d *users.Declaration) {
+		d.Via = []users.Via{via}
+		d.Policy = &p
+	})
+	return a.warningsOf(func(ctx context.Context) error {
+		_, err := users.Open(ctx, a.pool, setup)
+		return err
+	})
+}
+
+func TestQuietHoursBesideABacklogLimitAskForAReserve(t *testing.T) {
+	t.Parallel()
+	const advice = "-backlog-reserve"
+	a := newApp(t)
+	limited := notifyq.TenantLimits{Backlog: 3}
+	quiet := users.Via{Channel: email, OfferQuietHours: true}
+	nights := notifyq.Policy{TimeZone: tokyo, QuietHours: []notifyq.QuietHours{{From: night.From, Until: night.Until}}}
+	reminders := func() []notifyq.Reminder {
+		health, err := a.queue.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
+		require.NoError(t, err)
+		return health.Reminders
+	}
+
+	require.NotContains(t, a.warningsOfLimits("acme", limited), advice, "nothing has quiet hours")
+	require.Empty(t, a.tenant("other").warningsOfPolicy(nights))
+	require.Empty(t, reminders(), "the quiet hours are another tenant's")
+	require.Contains(t, a.warningsOfPolicy(nights), advice)
+	require.Contains(t, a.warningsOfLimits("acme", limited), advice)
+	require.NotContains(t, a.warningsOfPolicy(notifyq.Policy{}), advice)
+
+	require.Contains(t, a.warningsOfCategory(quiet), `"acme"`)
+	require.Contains(t, a.warningsOfOpen(quiet, notifyq.Policy{}), advice)
+	require.Contains(t, a.warningsOfLimits("acme", limited), advice)
+	require.Len(t, reminders(), 1)
+
+	limited.BacklogReserve = 1
+	require.NotContains(t, a.warningsOfLimits("acme", limited), advice)
+	require.Empty(t, a.warningsOfOpen(quiet, notifyq.Policy{}))
+	require.Empty(t, reminders())
+
+	require.Contains(t, a.warningsOf(func(ctx context.Context) error {
+		_, err := a.queue.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) { l.Backlog = 3 }, op)
+		return err
+	}), "the default backlog limit")
+	require.Contains(t, a.tenant("other").warningsOfPolicy(nights), `"other"`)
+}
+
+func TestAReserveAdmitsACodeWhileQuietHoursFillTheBacklog(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, offersQuiet)
+	acme := a.tenant("acme")
+	acme.storeInTokyo()
+	acme.chooseQuiet("ann", night)
+	a.runAt("Mon 23:00")
+	require.NoError(t, a.queue.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 2, BacklogReserve: 1}, op))
+
+	acme.notify(news("first", "ann"))
+	require.Empty(t, a.run(0))
+	_, err := acme.Notify(t.Context(), news("second", "ann"))
+	require.ErrorIs(t, err, notifyq.ErrBacklogFull)
+
+	code := news("code", "ann")
+	code.Priority = notifyq.PriorityHigh
+	acme.notify(code)
+	require.Equal(t, []string{annPhone + " [code]"}, a.run(0))
+}
+
+func TestAnExpiryThatDefeatsAnOfferedDigestGetsAWarning(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	a := newApp(t)
+	require.Empty(t, a.warningsOfOpen(offersDigests, notifyq.Policy{ExpireAfter: 8 * day}))
+	require.Contains(t, a.warningsOfOpen(offersDigests, notifyq.Policy{ExpireAfter: 7 * day}), `chose "weekly"`)
+
+	const both = `chose "daily" or "weekly"`
+	brief := notifyq.Policy{ExpireAfter: time.Hour}
+	require.Contains(t, a.warningsOfOpen(offersDigests, brief), both)
+	require.Contains(t, a.warningsOfOpen(offersDigests, brief), both, "a restart warns again")
+	require.Contains(t, a.warningsOfPolicy(brief), both)
+	require.Contains(t, a.tenant("acme").warningsOfPolicy(brief), both)
+	require.NotContains(t, a.warningsOfCategory(users.Via{Channel: email}), "chose")
+	require.Empty(t, a.warningsOfPolicy(brief))
+	require.Contains(t, a.warningsOfCategory(offersDigests), both)
+
+	db := stdlib.OpenDBFromPool(a.pool)
+	defer db.Close()
+	tx, err := db.BeginTx(t.Context(), nil)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tx.Commit()) }()
+
+	require.NoError(t, a.queue.Limits().Set(t.Context(), "acme", notifyq.TenantLimits{Backlog: 3}, op))
+	a.Client = a.InSQL(tx)
+	warnings := a.warningsOfCategory(users.Via{Channel: email, OfferDigestAt: "08:00", OfferQuietHours: true})
+	require.Contains(t, warnings, both)
+	require.Contains(t, warnings, "-backlog-reserve")
+}
+
+func TestASuppressionOfAnUnknownCategoryGetsAWarning(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	acme := a.tenant("acme")
+	require.NoError(t, a.queue.Policies().Set(t.Context(), "Offers", notifyq.Policy{}, op))
+	require.NoError(t, acme.queue.Policies().Set(t.Context(), "own", notifyq.Policy{}, op))
+	_, err := acme.queue.Schedule(t.Context(), notifyq.Notification{
+		IdempotencyKey: "receipt",
+		Channel:        email,
+		Recipient:      annMail,
+		Category:       "Receipts",
+		Payload:        []byte(`{"subject":"Paid","text":"Thank you"}`),
+	})
+	require.NoError(t, err)
+
+	importAs := func(a *app, category string, dryRun bool) string {
+		file := strings.NewReader("Email,Category\n" + bobMail + "," + category)
+		return a.warningsOf(func(ctx context.Context) error {
+			_, err := suppressioncsv.Import(ctx, a.queue, file, suppressioncsv.Options{Reason: notifyq.SuppressionUnsubscribe, DryRun: dryRun})
+			return err
+		})
+	}
+	for _, dryRun := range []bool{true, false, false} {
+		require.Contains(t, importAs(acme, "Customer", dryRun), `"Customer"`)
+	}
+	for _, known := range []string{"", "NEWS", "offers", "own", "receipts"} {
+		require.Empty(t, importAs(acme, known, true), known)
+		require.NotContains(t, importAs(a, known, true), "category", known)
+	}
+	for _, hidden := range []string{"own", "receipts"} {
+		require.Contains(t, importAs(a.tenant("other"), hidden, true), hidden, "a tenant learns nothing about another")
+	}
+
+	require.Contains(t, acme.warningsOf(func(ctx context.Context) error {
+		_, err := acme.queue.Suppressions().Add(ctx, notifyq.Suppression{Channel: email, Address: bobMail, Category: "ofers"}, op)
+		return err
+	}), `Did you mean "Offers"?`)
 }

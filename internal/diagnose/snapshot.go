@@ -42,6 +42,9 @@ func (r Reader) Health(ctx context.Context, p HealthParams) (Health, error) {
 	}
 	h := s.report()
 	r.quoteErrors(ctx, h.Problems)
+	if len(s.unchecked) == 0 && r.Tenant == nil {
+		h.Reminders = append(h.Reminders, r.reserveReminders(ctx)...)
+	}
 	return h, err
 }
 

@@ -50,6 +50,10 @@ type Target struct {
 	Exact store.Filter
 	// Entry selects a new suppression, whose channel's subchannels may have the same one.
 	Entry store.SuppressionFilter
+	// Suppressed has the categories of new suppressions.
+	Suppressed []string
+	// Waits is set if the action stored quiet hours, an expiry or a backlog limit.
+	Waits *Waits
 	// Budget is a channel that got a budget, and Budgets are all that have one.
 	Budget  string
 	Budgets []string
@@ -79,7 +83,7 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 			all = append(all, channelWarnings(t, served)...)
 		}
 	}
-	for _, check := range []func(context.Context, *Target) (string, error){r.subchannelWarning, r.fallbackWarning} {
+	for _, check := range []func(context.Context, *Target) (string, error){r.subchannelWarning, r.fallbackWarning, r.suppressedCategoryWarning} {
 		var warning string
 		if err == nil {
 			warning, err = check(ctx, &t)
@@ -87,6 +91,11 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 		if warning != "" {
 			all = append(all, warning)
 		}
+	}
+	if err == nil && t.Waits != nil {
+		var found []string
+		found, err = r.WaitWarnings(ctx, r.Pool, *t.Waits)
+		all = append(all, found...)
 	}
 	if err == nil && t.Resumed != "" {
 		var paused []string

@@ -144,6 +144,56 @@ func (s *Store) readPolicies(ctx context.Context, pool *pgxpool.Pool, st stateme
 	return found, err
 }
 
+// UserCategory is what a category of package users offers on any of its channels.
+type UserCategory struct {
+	Name                            string
+	OffersDigests, OffersQuietHours bool
+}
+
+// A definition omits the offers that are not set.
+var userCategoriesSQL = register(`
+select c.name, jsonb_path_exists(c.definition, '$.Via[*].OfferDigestAt'), jsonb_path_exists(c.definition, '$.Via[*].OfferQuietHours')
+  from @user_categories c order by c.name`)
+
+// CategoryRules returns the categories of package users, and the first page of ListPolicies.
+func (s *Store) CategoryRules(ctx context.Context, q Querier, tenant *string, limit int) ([]UserCategory, []Policy, error) {
+	declared, err := collect(ctx, q, s.sql(userCategoriesSQL), nil, func(row pgx.CollectableRow) (c UserCategory, err error) {
+		err = row.Scan(&c.Name, &c.OffersDigests, &c.OffersQuietHours)
+		return c, err
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+
+	policies, err := collect(ctx, q, s.sql(listPoliciesSQL), []any{false, "", "", tenant, limit}, scanPolicy)
+	return declared, policies, err
+}
+
+const recentCategoriesTemplate = `
+select distinct n.category from (select x.tenant, x.category from {latest} limit $2) n
+ where n.category is not null and ($1::text is null or n.tenant = $1)`
+
+var (
+	recentCategoriesSQL         = register(recentCategoriesTemplate, "{latest}", jobsOf(nil, "").latest("x"))
+	recentCategoriesOfTenantSQL = register(recentCategoriesTemplate, "{latest}", jobsOf(new("any"), "$1").latest("x"))
+)
+
+// RecentCategories returns the categories of the latest jobs, of which it reads up to limit. A nil tenant means all tenants.
+func (s *Store) RecentCategories(ctx context.Context, pool *pgxpool.Pool, tenant *string, limit int) (names []string, err error) {
+	st := recentCategoriesSQL
+	if hasName(tenant) {
+		st = recentCategoriesOfTenantSQL
+	}
+
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(st), tenant, limit).Query(func(rows pgx.Rows) (err error) {
+			names, err = pgx.CollectRows(rows, pgx.RowTo[string])
+			return err
+		})
+	})
+	return names, err
+}
+
 // WaitsForCategory starts the values of waits_for that notification_queue_policy indexes.
 const WaitsForCategory = "category "
 
