@@ -146,7 +146,7 @@ type Notification struct {
 // Values of Job.Reason, which explains why a job reached its terminal status. It can also be the text passed to [Skip],
 // which defaults to "skipped", or "payload_erased" for a sensitive job that an earlier release redrove.
 const (
-	ReasonExpired      = "expired"       // FAILED: ExpiresAt or Policy.ExpireAfter passed before delivery
+	ReasonExpired      = "expired"       // FAILED: ExpiresAt or Policy.ExpireAfter passed before delivery; ErrorCode may name quiet hours
 	ReasonRefused      = "refused"       // FAILED: the provider returned a permanent error
 	ReasonNotAllowed   = "not_allowed"   // FAILED: by WorkerConfig.AllowedRecipients or AllowedRecipientsByChannel
 	ReasonExhausted    = "exhausted"     // DEAD_LETTERED: the last attempt failed

@@ -301,6 +301,9 @@ func (p *planTables) healthPlans() map[string]planned {
 			sql: p.store.resultsText(&tenant), args: []any{tenant, planBatch, hour},
 			reads: []string{"notifications_tenant", "notification_queue_pkey", "notification_outcomes_pkey"},
 		},
+		"recent categories": {
+			sql: p.store.sql(recentCategoriesOfTenantSQL), args: []any{tenant, planBatch}, reads: []string{"notifications_tenant"},
+		},
 		"tenant data": {sql: p.store.sql(tenantDataSQL), args: []any{[]string{tenant, "none"}}, reads: []string{
 			"notifications_tenant", "tenant_limits_pkey", "suppressions_tenant", "category_policies_pkey", "tenant_endpoints_name", "groups_pkey",
 			"contents_tenant", "redrives_owner", "api_keys_tenant", "tenant_senders_pkey",

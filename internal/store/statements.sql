@@ -2942,7 +2942,10 @@ with over as materialized (
                   and (o.status + 0 = 2 or o.status + 0 = 5 and o.reason is distinct from 'suppressed'
                        and (o.reason = 'unreachable' and o.error_code in ('no_contact', 'address_changed')) is not true
                        or o.reason = 'ambiguous' and n.on_ambiguous & 1 > 0) offset 0
-           ) then 'fallback_unused' end) as cancelled
+           ) then 'fallback_unused' end) as cancelled,
+           case when q.last_error is null and q.next_attempt_at >= q.expires_at and q.waits_for like 'category %' then
+           case split_part(q.waits_for, ' ', 3) when 'quiet' then 'quiet_hours' when 'user' then 'user_timing' end end as quiet_code,
+           q.waits_for = 'fallback' and q.next_attempt_at >= q.expires_at as never_due
       from "notifyq".notification_queue q
      where q.status = 0 and q.expires_at is not null and q.expires_at <= statement_timestamp()
        and (q.waits_for is distinct from 'fallback' or not exists (
@@ -2954,7 +2957,7 @@ with over as materialized (
 ), gone as (
     delete from "notifyq".notification_queue q
      using over where q.id = any(array[over.id])
-    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, q.error_code as error_code, q.provider as provider
+    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code) as error_code, q.provider as provider
 ), outcome as (
     insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
     select id, tenant, status, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider
@@ -2992,7 +2995,9 @@ with over as materialized (
            from "notifyq".notifications n where n.id = v.id and w.id is not null offset 0) n
     on conflict do nothing
 )
-select array(select id from gone where status = 3), ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
+select array(select id from gone where status = 3),
+       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due)),
+       ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
 
 -- name: store.expireSQL on Citus
 with shared_clock as materialized (select statement_timestamp() as now), over as materialized (
@@ -3004,7 +3009,10 @@ with shared_clock as materialized (select statement_timestamp() as now), over as
                   and (o.status + 0 = 2 or o.status + 0 = 5 and o.reason is distinct from 'suppressed'
                        and (o.reason = 'unreachable' and o.error_code in ('no_contact', 'address_changed')) is not true
                        or o.reason = 'ambiguous' and n.on_ambiguous & 1 > 0) offset 0
-           ) then 'fallback_unused' end) as cancelled
+           ) then 'fallback_unused' end) as cancelled,
+           case when q.last_error is null and q.next_attempt_at >= q.expires_at and q.waits_for like 'category %' then
+           case split_part(q.waits_for, ' ', 3) when 'quiet' then 'quiet_hours' when 'user' then 'user_timing' end end as quiet_code,
+           q.waits_for = 'fallback' and q.next_attempt_at >= q.expires_at as never_due
       from "notifyq".notification_queue q
      where q.status = 0 and q.expires_at is not null and q.expires_at <= (select now from shared_clock)
        and (q.waits_for is distinct from 'fallback' or not exists (
@@ -3016,7 +3024,7 @@ with shared_clock as materialized (select statement_timestamp() as now), over as
 ), gone as (
     delete from "notifyq".notification_queue q
      using over where q.id = any(array[over.id])
-    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, q.error_code as error_code, q.provider as provider
+    returning q.id as id, q.tenant as tenant, case when over.cancelled is null then 3 else 5 end as status, q.attempt_count as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, q.first_attempt_at as first_attempt_at, coalesce(over.cancelled, 'expired') as reason, q.last_error as last_error, coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code) as error_code, q.provider as provider
 ), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider) as materialized (
     select * from (select id, tenant, status, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider
       from gone
@@ -3066,7 +3074,9 @@ with shared_clock as materialized (select statement_timestamp() as now), over as
     select * from delivery_rows where not exists (select from "notifyq".schema_version limit 0)
     on conflict do nothing
 )
-select array(select id from gone where status = 3), ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
+select array(select id from gone where status = 3),
+       (select count(*) from over where cancelled is null and (quiet_code is not null or never_due)),
+       ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null);
 
 -- name: store.expiriesSQL
 select n.id, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
@@ -6182,6 +6192,14 @@ select coalesce((select nullif(0
                (select 32 from "notifyq".user_preferences r where r.category_off_at is not null and r.channel <> '' order by r.category_off_at limit 1), 0)
     , 0)), 0);
 
+-- name: store.recentCategoriesOfTenantSQL
+select distinct n.category from (select x.tenant, x.category from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
+ where n.category is not null and ($1::text is null or n.tenant = $1);
+
+-- name: store.recentCategoriesSQL
+select distinct n.category from (select x.tenant, x.category from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
+ where n.category is not null and ($1::text is null or n.tenant = $1);
+
 -- name: store.recentReportsSQL
 select exists (select from "notifyq".report_counts c where c.channel >= ''), coalesce(sum(c.bounced), 0), coalesce(sum(c.complained), 0)
   from (select c.bounced, c.complained from "notifyq".bounce_counts c
@@ -7567,6 +7585,7 @@ select n.channel, count(*) filter (where o.status = 2),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        count(*) filter (where o.status in (3, 4)),
        count(*) filter (where o.status in (3, 4) and (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
+       count(*) filter (where n.user_id is not null and o.status in (3, 4) and not (n.fallback_for is null and n.fallback_state is not distinct from 'started')) - count(distinct n.tenant || chr(10) || n.user_id) filter (where n.user_id is not null and o.status in (3, 4) and not (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
        count(*) filter (where strpos(o.warning, 'the unsubscribe placeholder was sent as text, because no policy enables links for this job') > 0),
        count(*) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
        coalesce(max(o.warning) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), ''),
@@ -7574,12 +7593,12 @@ select n.channel, count(*) filter (where o.status = 2),
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
-  from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
+  from (select x.id, x.tenant, x.channel, x.user_id, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
   left join "notifyq".notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
+  left join lateral (select o.status, o.reason, o.error_code, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
-   and o.reason is distinct from 'not_allowed'
+   and o.reason is distinct from 'not_allowed' and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
  where $1::text is null or n.tenant = $1
  group by n.channel;
 
@@ -7588,6 +7607,7 @@ select n.channel, count(*) filter (where o.status = 2),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        count(*) filter (where o.status in (3, 4)),
        count(*) filter (where o.status in (3, 4) and (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
+       count(*) filter (where n.user_id is not null and o.status in (3, 4) and not (n.fallback_for is null and n.fallback_state is not distinct from 'started')) - count(distinct n.tenant || chr(10) || n.user_id) filter (where n.user_id is not null and o.status in (3, 4) and not (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
        count(*) filter (where strpos(o.warning, 'the unsubscribe placeholder was sent as text, because no policy enables links for this job') > 0),
        count(*) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
        coalesce(max(o.warning) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), ''),
@@ -7595,12 +7615,12 @@ select n.channel, count(*) filter (where o.status = 2),
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
-  from (select x.id, x.tenant, x.channel, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
+  from (select x.id, x.tenant, x.channel, x.user_id, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
   left join "notifyq".notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
+  left join lateral (select o.status, o.reason, o.error_code, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
-   and o.reason is distinct from 'not_allowed'
+   and o.reason is distinct from 'not_allowed' and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
  where $1::text is null or n.tenant = $1
  group by n.channel;
 
@@ -8959,6 +8979,10 @@ select u.* from unnest($1::uuid[], $2::text[], $3::bigint[], $4::int[]) as k(lim
       order by u.limit_key desc, u.used_at desc
       limit k.latest) u;
 
+-- name: store.userCategoriesSQL
+select c.name, jsonb_path_exists(c.definition, '$.Via[*].OfferDigestAt'), jsonb_path_exists(c.definition, '$.Via[*].OfferQuietHours')
+  from "notifyq".user_categories c order by c.name;
+
 -- name: store.userStoredSQL
 select count(*) > 0 from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing;
 
@@ -8999,6 +9023,9 @@ select id from back;
 
 -- name: store.waitedSQL
 select (extract(epoch from statement_timestamp() - transaction_timestamp()) * 1000000)::bigint, set_config('statement_timeout', '0', true);
+
+-- name: store.waitingForCategorySQL
+select q.id from "notifyq".notification_queue q where q.waits_for like 'category %';
 
 -- name: store.waitingItemsSQL
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
