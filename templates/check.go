@@ -272,6 +272,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		channel, wanted = strings.TrimSuffix(channel, ending), ending[1:]
 	}
 	j := &job{library: l, channel: notifyq.Channel(strings.ToUpper(channel)), link: unsubscribe}
+	j.sampleChat = chatsByFile[baseOf(channel)]
 	m := templated{name: path.Dir(f.path), locale: wanted, data: data.encode(), user: user{"ann", "Ann Example"}}
 	now := time.Now().Truncate(time.Minute)
 	v := j.view(m, now)

@@ -321,13 +321,16 @@ func (it item) convert(to dialect) {
 	from, known := it.dialect()
 	texts := []*escaped{&it.view.Subject, &it.view.Text}
 	if it.isMarkdown() {
-		it.view.Subject, texts = escaped(to.markup.escape(string(it.view.Subject))), texts[1:]
+		it.view.Subject, texts = escaped(it.view.chat.escape(to.markup, string(it.view.Subject))), texts[1:]
 	}
 	if from == to || !known && to.mode == "" { // the channel would have read a plain payload as markup too
 		return
 	}
+	if it.view.chat != noChat && it.file != nil && (it.isMarkdown() || it.file.markup == slack) { // it was rendered for that chat
+		return
+	}
 	for _, s := range texts {
-		*s = escaped(to.markup.escape(size.TelegramText(string(*s), from.mode, true)))
+		*s = escaped(it.view.chat.escape(to.markup, size.TelegramText(string(*s), from.mode, true)))
 	}
 }
 

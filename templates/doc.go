@@ -37,7 +37,8 @@
 // the URL. Before the "?" of a URL, a variable keeps escapes such as %20. Only inbox items, push messages and custom providers
 // use the part "url".
 //
-// With the markup "slack", the invisible U+2060 follows the @ of a name in the "text" members of the part "json".
+// With the markup "slack", the invisible U+2060 follows the @ of a name in the "text" members of the part "json". For a
+// chat's webhook, it breaks up all syntax for which that chat has no escape.
 //
 // In CommonMark's code spans, fenced blocks and links, variables are as typed. The delimiters grow if a variable contains them,
 // and line breaks in a span become spaces. Telegram's MarkdownV2 keeps its backslashes there. A message is for Telegram if it has

@@ -22,6 +22,9 @@ import (
 // maxRenderedBytes limits what the templates of one job may print.
 const maxRenderedBytes = 10 << 20
 
+// maxLookBehind limits the bytes that are searched for the start of a link, so that a long list takes linear time.
+const maxLookBehind = 16 << 10
+
 const errTooLarge = problem("the rendered message must be at most 10 MiB")
 
 // problem is an error that contains no variable's value, so it may be logged.
@@ -42,7 +45,6 @@ const (
 var (
 	slackEscaper    = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 	telegramEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;", "'", "&#39;")
-	punctuation     = regexp.MustCompile(`[[:punct:]]`)
 	scriptURL       = regexp.MustCompile(`^(?i:javascript|vbscript|data):`)
 )
 
@@ -53,7 +55,7 @@ func (m markup) escape(s string) string {
 	case telegram:
 		return telegramEscaper.Replace(s)
 	case markdown, commonMark:
-		return punctuation.ReplaceAllString(s, `\$0`)
+		return escapePunctuation(s)
 	default:
 		return s
 	}
@@ -118,6 +120,7 @@ type output struct {
 	text    []byte
 
 	dialect        markup // of the file, for this job
+	chat           chat
 	markdownValues []markdownValue
 	// No URL that starts before textEnd is continued. linkEnd is the end of the latest value that is a link.
 	textEnd, linkEnd int
@@ -148,7 +151,8 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 func (o *output) execute(part executor, v *view) (string, error) {
 	buffer, _ := buffers.Get().(*[]byte)
 	o.text, o.job.out = (*buffer)[:0], o
-	o.dialect = o.file.dialect(v.forTelegram)
+	o.chat = v.chat
+	o.dialect = v.chat.dialect(o.file.dialect(v.forTelegram))
 	err := part.Execute(o, v)
 	if o.part != "json" {
 		o.endMarkdown(0)
@@ -260,12 +264,9 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	default:
 		s = o.variable(o.kindOf(s), s, plain)
 	}
-	if kind != kindEscaped {
-		s = m.escape(s)
-	}
 	trusted := kind == kindEscaped && !item
-	if inJSON && !trusted && m == slack && (o.key == "text" || o.key == "pretext") {
-		s = o.withoutMentions(s)
+	if !trusted {
+		s = o.escape(m, s, inURL, item)
 	}
 	if inJSON && o.file.mail { // headers and addresses
 		s = oneLine(s)
@@ -286,6 +287,26 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		o.addresses = append(o.addresses, addressVariable{source, start, len(o.text)})
 	}
 	return nil
+}
+
+// escape returns a value in the markup of the current text. A digest's item already has its escapes.
+func (o *output) escape(m markup, s string, inURL, item bool) string {
+	inHTML := o.chat == googleChat && (slices.Contains(o.path, "cardsV2") || slices.Contains(o.path, "cards"))
+	if m == slack && o.chat.hasOwnEscapes(m) && !inHTML {
+		before := string(o.text[max(len(o.text)-maxLookBehind, o.stringStart):])
+		if o.part == "json" {
+			before = strings.ReplaceAll(before, `\n`, "\n")
+		}
+		return o.chat.slackValue(before, s, inURL, item)
+	}
+
+	if !item {
+		s = m.escape(s)
+	}
+	if m == slack && o.part == "json" && (o.key == "text" || o.key == "pretext") {
+		return o.withoutMentions(s)
+	}
+	return s
 }
 
 func isOnlyURL(s string) bool {
@@ -315,7 +336,7 @@ const wordJoiner = "\u2060"
 
 var (
 	linkOrMention = regexp.MustCompile(`<[^>]*>|https?://\S+|(?:\B|_)@[\pL\pN]`)
-	broadcast     = regexp.MustCompile(`^(?i:here|channel|everyone)(?:$|[^[:alnum:]])`)
+	broadcast     = regexp.MustCompile(`^(?i:all|here|channel|everyone)(?:$|[^[:alnum:]])`)
 )
 
 // withoutMentions separates each @ from its name, because Slack turns a plain @here in a block into a mention.
@@ -362,6 +383,9 @@ func (o *output) isURL() bool {
 // markup returns the markup of the current text. Telegram parses only a message's text, and shows buttons as they are.
 func (o *output) markup() markup {
 	if o.isURL() || slices.Contains(o.path, "reply_markup") || o.file.markup == markdown && !o.isMarkdown() {
+		return plain
+	}
+	if o.chat.hasOwnEscapes(o.dialect) && o.chat.showsAsIs(o.path, o.key) {
 		return plain
 	}
 	return o.dialect
@@ -448,7 +472,7 @@ func (o *output) inURL() (inURL, query bool) {
 	if _, address, absolute := strings.Cut(word, "://"); absolute {
 		return true, strings.ContainsAny(address, "?#")
 	}
-	inURL = o.isURL() || o.file.markup == slack && bytes.HasSuffix(before, []byte("<")) ||
+	inURL = o.isURL() || o.dialect == slack && bytes.HasSuffix(before, []byte("<")) ||
 		o.file.markup == telegram && bytes.HasSuffix(before, []byte(`href="`))
 	return inURL, strings.ContainsAny(strings.TrimPrefix(word, "#"), "?#")
 }
@@ -459,7 +483,7 @@ var percentEscape = regexp.MustCompile(`^%[[:xdigit:]]{2}`)
 // query or fragment.
 func (o *output) encode(source, s string, query bool) (string, error) {
 	switch before, word := o.word(); {
-	case o.file.markup == slack && word == "" && bytes.HasSuffix(before, []byte("<")) && strings.IndexAny(s, "!@#") == 0: // a mention
+	case o.dialect == slack && word == "" && bytes.HasSuffix(before, []byte("<")) && strings.IndexAny(s, "!@#") == 0: // a mention
 		return "", problem(source + " must be a URL")
 	case query:
 		return strings.ReplaceAll(url.QueryEscape(s), "+", "%20"), nil

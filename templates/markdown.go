@@ -77,6 +77,7 @@ func (o *output) markdownWord(text []byte) []byte {
 type markdownValue struct {
 	start, end int
 	inURL      bool
+	inLabel    bool // set only for a chat
 	item       bool // it is the rendered content of a digest's item
 	text       string
 }
@@ -85,7 +86,7 @@ type markdownValue struct {
 func (o *output) endMarkdown(from int) {
 	values := o.markdownValues
 	o.markdownValues = nil
-	if len(values) == 0 || !strings.ContainsAny(o.decoded(from), "`~<]/") { // it has no code and no link
+	if len(values) == 0 || o.chat == noChat && !strings.ContainsAny(o.decoded(from), "`~<]/") { // it has no code and no link
 		return
 	}
 	var source strings.Builder
@@ -107,7 +108,7 @@ func (o *output) endMarkdown(from int) {
 		o.lists[i].start = min(o.lists[i].start, from-1)
 	}
 	o.text = o.text[:from]
-	o.append((&markdownWriter{values: kept}).rewrite(source.String()))
+	o.append((&markdownWriter{values: kept, chat: o.chat}).rewrite(source.String()))
 }
 
 var (
@@ -121,9 +122,22 @@ var (
 	openTable = lazyregexp.New(`(?m)^[ \t>]*:?-+:?[ \t]*\|`)
 	autolink  = lazyregexp.New("^(?:[a-zA-Z][a-zA-Z0-9+.-]{1,31}:[^\\x00- <>`\\x7f]*|[\\w.+-]+@[a-zA-Z0-9]+(?:[-.][a-zA-Z0-9]+)*)$")
 	// inertURL matches a piece of a URL in which CommonMark finds no markup.
-	inertURL = lazyregexp.New(`^(?:[-./:?=&%#+,@]|[a-zA-Z0-9]+(?:_+[a-zA-Z0-9]+)*)*$`)
-	bareLink = regexp.MustCompile(`(?:^|\s)https?\\:\\/\\/\S+`)
+	inertURL  = lazyregexp.New(`^(?:[-./:?=&%#+,@]|[a-zA-Z0-9]+(?:_+[a-zA-Z0-9]+)*)*$`)
+	linkLabel = lazyregexp.New(`\\[^\x00]|\[(?:\\.|[^][\\]|\[[^][]*\])*\]\(`)
+	bareLink  = regexp.MustCompile(`(?:^|\s)https?\\:\\/\\/\S+`)
 )
+
+// escapePunctuation puts a backslash before each ASCII punctuation mark.
+func escapePunctuation(s string) string {
+	var b strings.Builder
+	for _, c := range []byte(s) {
+		if isGraphic(c) && !isAlphanumeric(rune(c)) {
+			b.WriteByte('\\')
+		}
+		b.WriteByte(c)
+	}
+	return b.String()
+}
 
 // unescape removes the backslashes before ASCII punctuation.
 func unescape(s string) string {
@@ -242,12 +256,16 @@ func delimiterFor(content, delimiter string) string {
 type markdownWriter struct {
 	out    strings.Builder
 	values []markdownValue
+	chat   chat
 	// hasBacktick is set if a value could close a backtick that the source leaves open.
 	hasBacktick bool
 }
 
 func (w *markdownWriter) rewrite(source string) string {
 	w.hasBacktick = slices.ContainsFunc(w.values, func(v markdownValue) bool { return strings.Contains(v.text, "`") })
+	if w.chat != noChat {
+		w.findLabels(source)
+	}
 	hasOpenTable := strings.Contains(source, "|") && openTable.MatchString(source)
 	done := 0
 	line := source
@@ -270,11 +288,25 @@ func (w *markdownWriter) rewrite(source string) string {
 	return w.out.String()
 }
 
+// findLabels marks the values that are in the label of a link.
+func (w *markdownWriter) findLabels(source string) {
+	next := 0
+	done := 0
+	for _, at := range linkLabel().FindAllStringIndex(source, -1) {
+		next += strings.Count(source[done:at[0]], valueMark)
+		for range strings.Count(source[at[0]:at[1]], valueMark) {
+			w.values[next].inLabel = true
+			next++
+		}
+		done = at[1]
+	}
+}
+
 // asTyped fills a piece of the source with its values, which go through a function.
 func (w *markdownWriter) asTyped(source string, change func(string) string) string {
 	pieces := strings.Split(source, valueMark)
 	for i, v := range w.values[:len(pieces)-1] {
-		pieces[i] += change(unescape(v.text))
+		pieces[i] += change(w.chat.code(unescape(v.text), v.inLabel))
 	}
 	w.values = w.values[len(pieces)-1:]
 	return strings.Join(pieces, "")
@@ -288,6 +320,9 @@ func (w *markdownWriter) span(delimiter, content string, inTable bool) {
 		content = content[1 : len(content)-1]
 	}
 	content = w.asTyped(content, func(s string) string {
+		if w.chat == discordChat || w.chat == teamsChat { // they have no tables, and keep these line breaks
+			return s
+		}
 		if inTable {
 			s = strings.ReplaceAll(s, "|", `\|`)
 		}
@@ -299,6 +334,9 @@ func (w *markdownWriter) span(delimiter, content string, inTable bool) {
 		content = " " + content + " "
 	}
 	delimiter = delimiterFor(content, delimiter)
+	if w.chat == discordChat && delimiter == "```" && strings.Contains(content, "\n") { // the first line would name a language
+		content = "\n" + content
+	}
 	w.out.WriteString(delimiter + content + delimiter)
 }
 
@@ -327,7 +365,7 @@ func (w *markdownWriter) block(source string, c code) {
 var strayBacktick = regexp.MustCompile("\\\\.|`")
 
 func (w *markdownWriter) prose(source string) {
-	if w.hasBacktick {
+	if w.hasBacktick && w.chat != teamsChat {
 		source = strayBacktick.ReplaceAllStringFunc(source, func(s string) string { return `\` + strings.TrimPrefix(s, `\`) })
 	}
 	inDestination := false
@@ -363,6 +401,12 @@ func (w *markdownWriter) autolink(source string) (link, rest string, ok bool) {
 	if !autolink.MatchString(link) || !schemes(usualSchemes).allow(link) {
 		return "", "", false
 	}
+	if w.chat != noChat {
+		if strings.Contains(source[:end], "|") { // Slack's link with a label
+			return "", "", false
+		}
+		link = w.chat.inURL(link)
+	}
 	w.values = trial.values
 	return link, source[end+1:], true
 }
@@ -373,11 +417,19 @@ func (w *markdownWriter) value(inDestination bool, after string) {
 	w.values = w.values[1:]
 	s := v.text
 	switch typed := unescape(s); {
+	case v.inLabel && !inDestination:
+		s = w.chat.markdownLabel(v)
 	case v.item:
 		startsLine := w.out.Len() == 0 || strings.HasSuffix(w.out.String(), "\n")
 		s = withOwnLines(s, !startsLine, after != "" && after[0] != '\n')
 	case inDestination && scriptURL.MatchString(typed):
 		s = percentEncode(typed, ":()&*_[]")
+	case w.chat != noChat && (inDestination || v.inURL):
+		s = w.chat.inURL(typed)
+	case w.chat != noChat && strings.HasPrefix(after, "`") && strings.Contains(typed, "://"): // a link would take the backtick
+		s = w.chat.words(commonMark, w.chat.lines(commonMark, wordJoiner+typed))
+	case w.chat != noChat:
+		s = w.chat.prose(commonMark, w.out.String()[max(w.out.Len()-maxLookBehind, 0):], typed)
 	case (inDestination || v.inURL) && inertURL.MatchString(typed):
 		s = typed
 	case inDestination:

@@ -63,7 +63,8 @@ type job struct {
 	unread     func() (int, error) // nil at scheduling
 	policyZone func() string       // nil if the policy is unknown
 
-	language string // of a digest's own words
+	language   string // of a digest's own words
+	sampleChat chat   // stands for the webhook that a sample lacks
 
 	// known are lengths that made the same variables fit for another user. chosen are those that fit searched for.
 	known, chosen map[int]int
@@ -103,6 +104,7 @@ type view struct {
 	items []*view
 	// forTelegram is set if the payload has the member "telegram".
 	forTelegram bool
+	chat        chat
 	shared      *sharedPayload // set if other jobs have the same variables
 }
 
@@ -110,6 +112,7 @@ func (j *job) view(m templated, scheduledAt time.Time) *view {
 	v := &view{Template: m.name, Locale: cmp.Or(m.locale, j.locale), ScheduledAt: scheduledAt.UTC(), job: j, user: m.user}
 	v.Data, v.shared = m.variables(j.modifiesData), m.shared
 	v.items, v.forTelegram = []*view{v}, m.kept["telegram"] != nil
+	v.chat = cmp.Or(chatOf(m.kept["subscription"]), j.sampleChat)
 	return v
 }
 

@@ -33,6 +33,7 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 	m.user.ID = cmp.Or(m.user.ID, n.User)
 	key := cacheKey{tenant: n.Tenant, file: f, locale: m.locale, minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
 	key.policyZone = options.policyZone
+	key.chat = chatOf(m.kept["subscription"])
 	if !n.Sensitive { // it is never cached
 		key.data = m.dataHash()
 	}
@@ -105,6 +106,7 @@ const maxCacheBytes = 4 << 20
 type cacheKey struct {
 	tenant             string
 	file               *file
+	chat               chat
 	locale, kept       string
 	policyZone         string
 	data               [sha256.Size]byte

@@ -116,12 +116,13 @@ func sectionsOf(m members) string {
 func (s *summary) message(lines []string) members {
 	words := s.digestWords(s.language, len(s.items))
 	title := words.Count("digest.title", len(s.items))
+	to := s.items[len(s.items)-1].view.chat
 	if more := len(s.items) - len(lines); len(lines) == 0 {
-		lines = []string{s.markup.escape(title)}
+		lines = []string{to.escape(s.markup, title)}
 	} else if more > 0 {
-		lines = append(slices.Clip(lines), s.markup.escape(words.Count("digest.more", more)))
+		lines = append(slices.Clip(lines), to.escape(s.markup, words.Count("digest.more", more)))
 	}
-	m := members{"title": quote(title), "text": quote(strings.Join(lines, "\n"))}
+	m := members{"title": quote(title), "text": quote(strings.Join(lines, to.newline()))}
 	if s.mode != "" {
 		m["telegram"] = members{"parse_mode": quote(s.mode)}.encode()
 	}
