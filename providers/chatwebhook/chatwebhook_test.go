@@ -103,6 +103,8 @@ func TestResponses(t *testing.T) {
 		{Status: 429, Body: `{"retry_after":1.5,"global":false}`, Outcome: vendorapi.Throttled, Wait: 1500 * time.Millisecond, Want: "429 Too Many Requests"},
 		{Status: 429, Header: http.Header{"Retry-After": {"30"}}, Outcome: vendorapi.Throttled, Wait: 30 * time.Second, Want: "429 Too Many Requests"},
 		{Status: 400, Body: "invalid_payload", Outcome: vendorapi.Permanent, Want: "400 Bad Request: invalid_payload"},
+		{Status: 400, Body: `{"code":220001}`, Outcome: vendorapi.Permanent, Want: "400 Bad Request: 220001"},
+		{Status: 400, Body: `{"code":1234567890}`, Outcome: vendorapi.Permanent, Want: "400 Bad Request"},
 		{Status: 503, Outcome: vendorapi.ServerError, Want: "503 Service Unavailable"},
 		{Status: 500, Body: notifyqtest.Canary, Outcome: vendorapi.Ambiguous, Want: "500 Internal Server Error"},
 	}
@@ -144,6 +146,10 @@ func TestEachServiceGetsItsFormat(t *testing.T) {
 			discordHook, `{"chatwebhook":{"embeds":[{"title":"Hi"}],"allowed_mentions":{"users":["1"]}}}`,
 			discordHook + "?wait=true", `{"embeds":[{"title":"Hi"}],"allowed_mentions":{"users":["1"]}}`,
 		},
+		{
+			discordHook, `{"chatwebhook":{"components":[{"type":1}]}}`,
+			discordHook + "?wait=true&with_components=true", `{"components":[{"type":1}],` + silent + `}`,
+		},
 		{slackHook, `{"text":"Hi","slack":{"blocks":[]},"chatwebhook":{"a":1.10}}`, slackHook, `{"text":"Hi","blocks":[],"a":1.10}`},
 		{teamsHook, `{"text":"Hi"}`, teamsHook, `{"type":"message","attachments":[{"contentType":"application/vnd.microsoft.card.adaptive","content":{
 			"$schema":"http://adaptivecards.io/schemas/adaptive-card.json","type":"AdaptiveCard","version":"1.4",
@@ -156,6 +162,18 @@ func TestEachServiceGetsItsFormat(t *testing.T) {
 			"Accept": {"application/json"}, "Content-Type": {"application/json"}, "User-Agent": {"notifyq"},
 			"idempotency-key": {uuid.Nil.String()},
 		}, r.Header)
+	}
+}
+
+func TestTeamsGetsACardInEveryCloud(t *testing.T) {
+	t.Parallel()
+	for _, domain := range []string{
+		"api.gov.powerplatform.microsoft.us", "api.high.powerplatform.microsoft.us", "api.appsplatform.us",
+		"api.powerplatform.partner.microsoftonline.cn", "logic.azure.us",
+	} {
+		m, err := parse(withHook([]byte(`{"text":"Hi"}`), "https://a.environment."+domain+"/invoke"))
+		require.NoError(t, err)
+		require.Contains(t, m.body, "attachments", domain)
 	}
 }
 

@@ -89,6 +89,9 @@ func (m message) request(ctx context.Context, target *url.URL) (*http.Request, e
 		target.RawPath = ""
 		query := target.Query()
 		query.Set("wait", "true") // otherwise Discord responds before it has saved the message
+		if m.body["components"] != nil {
+			query.Set("with_components", "true") // otherwise Discord drops link buttons
+		}
 		target.RawQuery = query.Encode()
 	}
 	return vendorapi.PostJSON(ctx, target.String(), m.body)

@@ -23,6 +23,8 @@ const (
 	// deleted has the codes of Discord, Slack and Teams for a webhook that no longer exists.
 	deleted  = "10015, no_service, WorkflowNotFound"
 	disabled = "no_active_hooks, WorkflowTriggerIsNotEnabled"
+
+	maxDiscordCode = 999_999
 )
 
 var dead = vendorapi.Suppress{vendorapi.AnyCode: notifyq.SuppressionInvalid}
@@ -37,6 +39,7 @@ var responses = forOneWebhook(vendorapi.Responses{
 	{Status: "3xx, 401, 402, 403, 404, 405, 407", Outcome: vendorapi.Misconfigured, Why: "the URL is wrong or revoked", Source: "RFC 9110, 15.4, 15.5"},
 	vendorapi.NotProcessed,
 	{Status: "420, 429", Outcome: vendorapi.Throttled, Why: "too many messages", Source: "RFC 6585, 4"},
+	{Status: "400", Codes: "220001", Outcome: vendorapi.Permanent, Why: "a forum needs `thread_name` in `chatwebhook`", Source: discord},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid message", Source: "RFC 9110, 15.5"},
 	{Status: "503", Outcome: vendorapi.ServerError, Why: "unavailable", Source: "RFC 9110, 15.6.4"},
 	{Status: vendorapi.Others, Outcome: vendorapi.Ambiguous, Why: "the message may have been posted", Source: "RFC 9110, 15.6"},
@@ -59,7 +62,7 @@ var (
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct {
 		ID          string
-		Code        uint16                // Discord
+		Code        int                   // Discord
 		Error       struct{ Code string } // Teams
 		OK, Success *bool
 	}
@@ -71,8 +74,8 @@ func read(_ http.Header, body []byte) (id, code string) {
 		return "", found.Error.Code
 	case found.OK != nil && !*found.OK, found.Success != nil && !*found.Success:
 		return "", failed
-	case found.Code != 0:
-		return "", strconv.Itoa(int(found.Code))
+	case found.Code > 0 && found.Code <= maxDiscordCode:
+		return "", strconv.Itoa(found.Code)
 	case snowflake.MatchString(found.ID):
 		return found.ID, ""
 	}

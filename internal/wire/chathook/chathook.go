@@ -51,6 +51,13 @@ var services = map[string]Service{
 	"discord.com": Discord, "discordapp.com": Discord,
 	"hooks.slack.com": Slack, "hooks.slack-gov.com": Slack,
 	"logic.azure.com": Teams, "api.powerplatform.com": Teams,
+
+	// The clouds for the US government and for China.
+	"logic.azure.us":                               Teams,
+	"api.gov.powerplatform.microsoft.us":           Teams,
+	"api.high.powerplatform.microsoft.us":          Teams,
+	"api.appsplatform.us":                          Teams,
+	"api.powerplatform.partner.microsoftonline.cn": Teams,
 }
 
 // OfHost returns the service that owns a host, so that nobody else can point it at a private address.
