@@ -102,7 +102,7 @@ func (s *session) noMechanism(err error, offered []string) error {
 	case len(offered) == 0:
 		err = withRemedy(err, "use its submission port, or remove the login from the URL")
 	case slices.Contains(offered, "XOAUTH2"):
-		err = withRemedy(err, "it expects OAuth: set SMTP_TOKEN_URL instead of a password (Tokens in Go)")
+		err = withRemedy(err, "it expects OAuth: "+useOAuth)
 	default:
 		err = withRemedy(err, "enable that on the server")
 	}

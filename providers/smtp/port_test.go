@@ -2,6 +2,8 @@ package smtp
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"log"
 	"net"
@@ -64,6 +66,14 @@ func TestFirstDayMistakesNameTheirRemedy(t *testing.T) {
 		"only OAuth":               {replying(map[string]string{"EHLO": "250-hi\r\n250 AUTH XOAUTH2"}), TLSDefault, testPassword, "OAuth"},
 		"a missing login":          {replying(map[string]string{"MAIL": "530 5.7.0 Authentication required"}), TLSDefault, "", "add user:password"},
 		"relaying without a login": {replying(map[string]string{"RCPT": "554 5.7.1 Relay access denied"}), TLSDefault, "", "add user:password"},
+		"passwords are disabled": {
+			replying(map[string]string{"EHLO": "250-hi\r\n250 AUTH PLAIN", "AUTH": "535 5.7.139 Authentication unsuccessful, basic authentication is disabled."}),
+			TLSDefault, testPassword, "SMTP_TOKEN_URL",
+		},
+		"passwords are retired": {
+			replying(map[string]string{"EHLO": "250-hi\r\n250 AUTH PLAIN", "AUTH": "550 5.7.30 Basic authentication is not supported for Client Submission."}),
+			TLSDefault, testPassword, "SMTP_TOKEN_URL",
+		},
 		"encryption is required": {
 			replying(map[string]string{"EHLO": "250-hi\r\n250 STARTTLS", "MAIL": "530 5.7.0 Must issue a STARTTLS command first"}),
 			TLSDefault, "", "?tls=starttls",
@@ -72,6 +82,9 @@ func TestFirstDayMistakesNameTheirRemedy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg := Config{Host: "127.0.0.1", Port: c.port, TLS: c.tls, From: testFrom}
+			if c.tls == TLSStartTLS {
+				cfg.TLSConfig = &tls.Config{RootCAs: x509.NewCertPool()} // macOS's own verifier has other errors
+			}
 			if c.password != "" {
 				cfg.Username, cfg.Password = testUser, c.password
 			}

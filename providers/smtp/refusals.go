@@ -124,17 +124,23 @@ func (s *session) unknownMailbox(reply *ReplyError, suppressing error) error {
 const (
 	addLogin        = "the server probably requires a login: add user:password to the URL"
 	checkLogin      = "check the user name and the password, and percent-encode special characters in the URL"
+	useOAuth        = "set SMTP_TOKEN_URL instead of a password (Tokens in Go)"
 	checkRelayRules = "if the address exists, the server refuses this client: check the login and the server's relay rules"
 )
 
 // remedyFor returns the setting to change after a reply that is classified as misconfigured, or "".
 func (s *session) remedyFor(reply *ReplyError) string {
 	wantsSecurity := reply.Code == codeAuthRequired || reply.Code == codeEncryptionRequired
+	usesPassword := s.p.cfg.Username != "" && s.p.cfg.Tokens == nil
 	switch {
 	case wantsSecurity && s.couldStartTLS():
 		return addStartTLS
 	case s.p.cfg.Username == "" && (reply.Code == codeAuthRequired || reply.deniesAccess()):
 		return addLogin
+	case usesPassword && reply.EnhancedCode == "5.7.139": // Microsoft also gives it for a wrong password
+		return "if the login is right, the server requires OAuth: " + useOAuth
+	case usesPassword && reply.EnhancedCode == "5.7.30" && (!s.at.inMessage() || s.at == stageMAIL): // later, Gmail means DKIM
+		return "the server requires OAuth: " + useOAuth
 	case s.p.cfg.Tokens == nil && reply.Code == codeBadCredentials:
 		return checkLogin
 	}

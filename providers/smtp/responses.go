@@ -89,7 +89,7 @@ var responses = []response{
 	{texts: []string{"exception:submissionquotaexceeded"}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: submission},
 	{texts: []string{"exception:quotaexceeded", "exception:sendasdenied"}, outcome: misconfigured, source: submission},
 	{code: "5yz", enhanced: "x.7.515", outcome: misconfigured, source: outlook},
-	{code: "5yz", enhanced: "x.2.252, x.7.64", texts: []string{
+	{code: "5yz", enhanced: "x.2.252, x.7.51, x.7.64, x.7.68", texts: []string{
 		"relay access denied", "relay not permitted", "relaying denied", "sender address rejected", "sendasdenied",
 		"client host", "helo command rejected",
 	}, outcome: misconfigured, source: postfix + "; " + microsoft},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/textproto"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -138,6 +139,8 @@ var examples = []struct {
 	{"RCPT", "553 5.7.1 <shop@example.test>: Sender address rejected: not owned by user u", misconfigured, ""},
 	{"RCPT", "554 5.7.1 <u@example.test>: Relay access denied", misconfigured, ""},
 	{"RCPT", "524 5.2.4 Mailing list expansion problem: <u@example.test>", permanent, ""},
+	{"RCPT", "550 5.7.68 TenantInboundAttribution; Direct Send not allowed for this organization from unauthorized sources", misconfigured, ""},
+	{"RCPT", "550 5.7.51 TenantInboundAttribution; There is a partner connector configured", misconfigured, ""},
 	{"RCPT", "550 5.7.64 TenantAttribution; Relay Access Denied", misconfigured, ""},
 	{".", "554 5.2.252 SendAsDenied; shop@example.test not allowed to send as b@example.test", misconfigured, ""},
 	{"connect", "421 4.3.2 Service shutting down", unavailable, notifyq.ScopeProvider},
@@ -267,4 +270,13 @@ func (a response) inWords() string {
 		words += " with " + strings.Join(either, ", ")
 	}
 	return words
+}
+
+func TestTheGoLiveGuideAsksForSenderAuthentication(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/guides/go-live.md")
+	require.NoError(t, err)
+	for _, record := range []string{"SPF", "DKIM", "DMARC"} {
+		require.Contains(t, string(page), record)
+	}
 }

@@ -37,7 +37,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured, Why: "the sender is invalid, unregistered or not ready, possibly for some countries only", Source: errorCodes,
 	},
 	{
-		Status: "4xx", Codes: "21408, 21608, 21612",
+		Status: "4xx", Codes: "21408, 21608, 21612, 572002",
 		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient,
 		Why: "the account has not enabled the country, a trial has not verified the number, or this sender cannot reach it", Source: errorCodes,
 	},
@@ -57,6 +57,7 @@ var responses = vendorapi.Responses{
 		Status: "4xx", Codes: "20429, 30454, 60728, 63017, 63038",
 		Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "the account's rate or message limit is reached", Source: errorCodes,
 	},
+	{Status: "4xx", Codes: "572006", Outcome: vendorapi.Misconfigured, Why: "a trial sends only Twilio's templates", Source: "Users' reports"},
 	{Status: "4xx", Codes: "20006, 20403", Outcome: vendorapi.Misconfigured, Why: "access denied", Source: errorCodes},
 	{Status: "403", Outcome: vendorapi.Misconfigured, Why: "the account is not allowed to make this request", Source: errorCodes},
 	vendorapi.WrongURL,

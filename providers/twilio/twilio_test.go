@@ -66,6 +66,8 @@ func TestResponses(t *testing.T) {
 		{Status: 400, Body: failed(21607), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21607"},
 		{Status: 400, Body: failed(21661), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21661"},
 		{Status: 400, Body: failed(21611), Outcome: vendorapi.Throttled, Want: "400 Bad Request: 21611"},
+		{Status: 400, Body: failed(572002), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "400 Bad Request: 572002"},
+		{Status: 400, Body: failed(572006), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 572006"},
 		{Status: 400, Body: failed(21608), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "400 Bad Request: 21608"},
 		{Status: 400, Body: failed(21612), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeRecipient, Want: "400 Bad Request: 21612"},
 		{Status: 400, Body: failed(21730), Outcome: vendorapi.ServerError, Scope: notifyq.ScopeProvider, Want: "400 Bad Request: 21730"},

@@ -102,7 +102,8 @@ var awsKeys = remedy{
 // remedies has a list for each kind of provider. The first match applies.
 var remedies = map[string][]remedy{
 	"smtp": {
-		{codes: "535 5.7.3 5.7.8 5.7.139", text: "check the login in SMTP_URL; with OAuth, check SMTP_TOKEN_SCOPE and that the application may send as that user"},
+		{codes: "5.7.139", text: "Microsoft 365 needs OAuth: set SMTP_TOKEN_URL and SMTP_TOKEN_SCOPE, and allow SMTP AUTH for the user in SMTP_URL"},
+		{codes: "535 5.7.3 5.7.8", text: "check the login in SMTP_URL; with OAuth, check SMTP_TOKEN_SCOPE and that the application may send as that user"},
 		// These replies have no enhanced code, so they may concern the client.
 		{codes: "550 553 554", permanent: true, text: "if the message is right, check the login in SMTP_URL, and that the server relays for this machine"},
 	},
@@ -140,7 +141,8 @@ var remedies = map[string][]remedy{
 	"twilio": {
 		{codes: "401 20003 20008", text: "TWILIO_SECRET must be the live auth token of TWILIO_ACCOUNT_SID, or the secret of TWILIO_API_KEY_SID if that is set"},
 		{codes: "21609", text: "TWILIO_STATUS_URL, or else PUBLIC_URL, must be a public URL"},
-		{codes: "21408 21608", text: "enable the country in Twilio's geo permissions; a trial account sends only to verified numbers"},
+		{codes: "572006", text: "upgrade the account of TWILIO_ACCOUNT_SID; a trial cannot send your own text"},
+		{codes: "21408 21608 572002", text: "enable the country in Twilio's geo permissions; a trial account sends only to verified numbers"},
 		{text: "check that the account is active, and that TWILIO_FROM is one of its senders; a number begins with + and the country code"},
 	},
 	"vonage": {
