@@ -72,6 +72,9 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 	switch {
 	case err == nil:
 		t.last = fresh
+		if fresh.RefreshToken != "" && t.cfg.EndpointParams.Has("refresh_token") { // the old one may be revoked (RFC 6749, 6)
+			t.cfg.EndpointParams.Set("refresh_token", fresh.RefreshToken)
+		}
 	case !t.last.Valid():
 		return "", tokenError(ctx, err)
 	}

@@ -234,3 +234,25 @@ func TestQuotedClientSecretWorksEitherWay(t *testing.T) {
 		require.NoError(t, err, actual)
 	}
 }
+
+func TestTheNewestRefreshTokenIsUsed(t *testing.T) {
+	t.Parallel()
+	const first = "canary-refresh-0123"
+	server := responding(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		// These access tokens are too short-lived to be cached.
+		switch r.FormValue("refresh_token") {
+		case first:
+			_, _ = w.Write([]byte(`{"access_token":"old","expires_in":1,"refresh_token":"second"}`))
+		case "second":
+			_, _ = w.Write([]byte(`{"access_token":"new","expires_in":1}`))
+		}
+	})
+
+	source := newTokens(load(t, "SMTP_REFRESH_TOKEN="+first, "SMTP_TOKEN_URL="+server))
+	for _, want := range []string{"old", "new", "new"} {
+		got, err := source.Token(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
+}

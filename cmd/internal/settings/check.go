@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/notifyq/notifyq"
@@ -118,6 +119,12 @@ func (c *checker) checkTokens() {
 			break
 		}
 	}
+
+	if c.s.SMTPRefreshToken != "" && strings.Contains(strings.ToLower(c.s.SMTPTokenURL), ".microsoftonline.") {
+		c.s.Warnings = append(c.s.Warnings, c.variable("SMTP_REFRESH_TOKEN")+" expires after 90 days at Microsoft, and a restart loses its replacement; "+
+			"unset it to use client credentials")
+	}
+
 	server, err := smtp.ParseURL(c.s.SMTPURL)
 	switch {
 	case err != nil: // reported, or not given

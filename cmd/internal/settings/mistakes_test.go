@@ -168,3 +168,15 @@ func TestIgnoredProxyGetsAWarning(t *testing.T) {
 		assert.Equal(t, warned, strings.Contains(said(RoleWorker, fields), "HTTPS_PROXY is ignored"), fields)
 	}
 }
+
+func TestMicrosoftsRefreshTokenGetsAWarning(t *testing.T) {
+	t.Parallel()
+	const (
+		client    = "PROVIDER=smtp CHANNELS=EMAIL SMTP_URL=smtp://u@h SMTP_FROM=a@shop.example SMTP_CLIENT_ID=a SMTP_CLIENT_SECRET=canary0123456789"
+		refresh   = " SMTP_REFRESH_TOKEN=canary0123456789"
+		microsoft = " SMTP_TOKEN_URL=https://login.microsoftonline.com/a/oauth2/v2.0/token"
+	)
+	assert.Contains(t, said(RoleWorker, client+microsoft+refresh), "client credentials")
+	assert.Empty(t, said(RoleWorker, client+microsoft))
+	assert.Empty(t, said(RoleWorker, client+refresh+" SMTP_TOKEN_URL=https://oauth2.googleapis.com/token"))
+}
