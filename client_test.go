@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 	"unicode/utf8"
@@ -183,6 +184,23 @@ func TestJSONLinesWritesToAPipe(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 3, strings.Count(string(lines), "\n"))
 	require.Error(t, JSONLines(w)(t.Context(), nil, make([]ArchivedJob, 1)))
+}
+
+type unsyncable struct {
+	io.Writer
+	err error
+}
+
+func (w unsyncable) Sync() error { return &os.PathError{Op: "sync", Err: w.err} }
+
+func TestJSONLinesAcceptsThePipesAndTerminalsOfMacOS(t *testing.T) {
+	t.Parallel()
+	write := func(syncErr error) error {
+		return JSONLines(unsyncable{io.Discard, syncErr})(t.Context(), nil, make([]ArchivedJob, 1))
+	}
+	require.NoError(t, write(syscall.EBADF))
+	require.NoError(t, write(syscall.ENOTTY))
+	require.ErrorIs(t, write(syscall.EIO), syscall.EIO)
 }
 
 // passer is an outside LISTEN session.

@@ -617,11 +617,16 @@ func persist(w io.Writer) error {
 		}
 	}
 	if file, ok := w.(interface{ Sync() error }); ok {
-		if err := file.Sync(); !errors.Is(err, syscall.EINVAL) { // EINVAL comes from a wrapped pipe
+		if err := file.Sync(); !cannotSync(err) {
 			return err
 		}
 	}
 	return nil
+}
+
+// cannotSync recognizes a wrapped pipe or terminal. Linux returns EINVAL for both, and macOS returns EBADF and ENOTTY.
+func cannotSync(err error) bool {
+	return errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EBADF) || errors.Is(err, syscall.ENOTTY)
 }
 
 // MarshalJSON implements json.Marshaler.

@@ -50,3 +50,6 @@ jobs:
         run: |
           command=$(sed -n '/^<!-- quickstart -->$/{n;n;p;}' README.md)
           eval "${command:?README.md has no quickstart}"
+      - name: Run the quick tests
+        if: runner.os == 'macOS'
+        run: go test ./...

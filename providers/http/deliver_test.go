@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
@@ -281,6 +282,11 @@ func TestCertificateThatDoesNotVerifyIsMisconfigured(t *testing.T) {
 	defer server.Close()
 	_, err := provider(t, server.URL).Deliver(t.Context(), delivery())
 	require.Equal(t, "misconfigured", class(err))
+
+	// With its own roots, Go does not ask macOS, whose errors differ.
+	distrusting, err := New(Config{URL: server.URL, TLS: &tls.Config{RootCAs: x509.NewCertPool()}})
+	require.NoError(t, err)
+	_, err = distrusting.Deliver(t.Context(), delivery())
 	require.EqualError(t, err, "http provider: the certificate is signed by an unknown authority")
 
 	trusting, err := New(Config{URL: server.URL, TLS: server.Client().Transport.(*http.Transport).TLSClientConfig})

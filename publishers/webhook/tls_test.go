@@ -39,7 +39,7 @@ func TestServersThatAreNotTrusted(t *testing.T) {
 	clientAuth.ClientAuth = tls.RequireAndVerifyClientCert
 	clientAuth.MaxVersion = tls.VersionTLS12 // in 1.3 the client's handshake ends before the rejection
 	for want, c := range map[string]struct{ server, client *tls.Config }{
-		"the certificate is signed by an unknown authority":       {good, nil},
+		"the certificate is signed by an unknown authority":       {good, &tls.Config{RootCAs: x509.NewCertPool()}},
 		"the certificate does not match the host name":            {other, trustingOther},
 		"the certificate has expired or is not valid yet":         {expired, trustingExpired},
 		"tls: protocol version not supported":                     {old, trusting},
