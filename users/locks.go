@@ -2,10 +2,6 @@ package users
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -18,17 +14,13 @@ import (
 // Notify takes shared locks on its key and group, and Retract takes an exclusive one, so each sees what the other has stored.
 // Each name has its own lock; see lock_notices in migrate/functions.
 const (
-	// $2 has the stripes.
-	sharedLockSQL = `
-concat((select count(pg_advisory_xact_lock_shared(hashtextextended(name, 0))) from unnest($2::text[]) name), @lock_notices($1::text[], false))`
+	sharedLockSQL = `@lock_notices($1::text[], false)::text`
 
 	exclusiveLockSQL = `
 select @lock_notices(array[$1::text], true)::text, statement_timestamp(),
        current_setting('transaction_isolation') in ('repeatable read', 'serializable')`
 
 	staleSnapshotSQL = `do $$ begin raise serialization_failure using message = 'the notice was stored by a concurrent transaction'; end $$`
-
-	noticeStripes = 1024
 )
 
 // lockName tells a key from a group of the same name.
@@ -36,22 +28,13 @@ func (c *Client) lockName(r Retraction) string {
 	return "notifyq notice\n" + c.prefix + "\n" + c.tenant + "\n" + r.Key + "\n" + r.Group
 }
 
-// stripe returns the lock that Retract of release 0.5.0 takes. Many names share it, so this release never takes it exclusively.
-func (c *Client) stripe(name string) string {
-	sum := sha256.Sum256([]byte(c.tenant + "\n" + name))
-	return fmt.Sprintf("notifyq notices\n%s\n%04d", c.prefix, binary.BigEndian.Uint16(sum[:])%noticeStripes)
-}
-
 // sharedLock waits for the open transactions that have retracted the notice.
 func (c *Client) sharedLock(n *Notice) *store.Lock {
 	names := []string{c.lockName(Retraction{Key: n.Key})}
-	stripes := []string{c.stripe(n.Key)}
 	if n.Group != "" {
 		names = append(names, c.lockName(Retraction{Group: n.Group}))
-		stripes = append(stripes, c.stripe(n.Group))
 	}
-	slices.Sort(stripes)
-	return &store.Lock{SQL: c.qualify(sharedLockSQL), Args: []any{names, stripes}}
+	return &store.Lock{SQL: c.qualify(sharedLockSQL), Args: []any{names}}
 }
 
 // lockExclusively waits for the open transactions that have sent or retracted the notices. oldSnapshot means that q may not see

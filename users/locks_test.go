@@ -1,8 +1,6 @@
 package users_test
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 	"strconv"
 	"testing"
@@ -14,21 +12,6 @@ import (
 	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/users"
 )
-
-// oldStripe returns which of its 1,024 locks release 0.5.0 takes for a key or a group.
-func oldStripe(tenant, name string) uint16 {
-	sum := sha256.Sum256([]byte(tenant + "\n" + name))
-	return binary.BigEndian.Uint16(sum[:]) % 1024
-}
-
-// onStripe returns a name with the prefix that has the given lock in release 0.5.0.
-func onStripe(stripe uint16, tenant, prefix string) string {
-	for i := 0; ; i++ {
-		if name := prefix + strconv.Itoa(i); oldStripe(tenant, name) == stripe {
-			return name
-		}
-	}
-}
 
 // impatient begins a transaction that fails instead of waiting for a lock.
 func (a *app) impatient() pgx.Tx {
@@ -73,13 +56,13 @@ func TestUnrelatedNoticesNeverWait(t *testing.T) {
 			if bulk {
 				a.passQueue(fmt.Sprint("spam", i, "-"))
 			}
-			name := func(kind string) string { return onStripe(7, tenant, fmt.Sprint(kind, i%2, "-")) }
-			a.notify(grouped(onStripe(7, tenant, "shared"), name("invoice"), "ann"))
+			name := func(kind string) string { return fmt.Sprint(kind, i%2) }
+			a.notify(grouped("shared", name("invoice"), "ann"))
 			a.retract(name("comment"))
 			_, err := a.Retract(ctx, users.Retraction{Group: name("thread")})
 			require.NoError(t, err)
 		}
-		root.tenant("acme").in(open[0]).retract(onStripe(7, "acme", "shared")) // a key is unrelated to the group of that name
+		root.tenant("acme").in(open[0]).retract("shared") // a key is unrelated to the group of that name
 		for _, tx := range open {
 			require.NoError(t, tx.Rollback(ctx))
 		}
@@ -140,19 +123,6 @@ func TestFurtherPagesCannotStarveARetraction(t *testing.T) {
 	require.True(t, (<-page).Retracted)
 }
 
-func TestNotifyHoldsTheLocksOfThePreviousRelease(t *testing.T) {
-	t.Parallel()
-	a := newApp(t, users.Via{Channel: users.Inbox})
-	a.put(person("ann"))
-	a.in(a.begin()).notify(grouped("g", "k", "ann"))
-	for _, name := range []string{"k", "g"} {
-		lock := fmt.Sprintf("notifyq notices\n%q.\n%04d", a.db.Schema, oldStripe("", name))
-		var free bool
-		require.NoError(t, a.pool.QueryRow(t.Context(), `select pg_try_advisory_xact_lock(hashtextextended($1, 0))`, lock).Scan(&free))
-		require.False(t, free, name)
-	}
-}
-
 // The server's lock table has room for about 10,000 locks of all transactions.
 func TestSystemOneTransactionTakesManyNotices(t *testing.T) {
 	t.Parallel()
@@ -167,7 +137,7 @@ func TestSystemOneTransactionTakesManyNotices(t *testing.T) {
 	}
 	var locks int
 	require.NoError(t, tx.QueryRow(ctx, `select count(*) from pg_locks where pid = pg_backend_pid() and locktype = 'advisory'`).Scan(&locks))
-	require.LessOrEqual(t, locks, 1024+32)
+	require.LessOrEqual(t, locks, 32)
 	a.in(a.impatient()).retract("unrelated")
 	require.NoError(t, tx.Commit(ctx))
 	require.Equal(t, notices, a.count("user_notices where content is not null"))
