@@ -65,7 +65,9 @@ func (g Group) InAllTenants() Group {
 // GroupCancellation is the result of [Group.Cancel].
 type GroupCancellation struct {
 	Cancelled int // pending jobs that the call cancelled
-	InFlight  int // processing jobs, which may still be sent but get no further attempt
+	// InFlight counts the processing jobs and digests, which may still be sent. Only a digest that also has items from outside
+	// the group can get a further attempt.
+	InFlight int
 	// More reports that the counts cover only a first batch of up to 1,000 jobs. Workers cancel the rest in the background.
 	More bool
 	// InboxItems counts the scheduled and paused inbox items that the call removed.

@@ -27,8 +27,8 @@ type Retracted struct {
 	Notices int `json:"notices"`
 	// Items counts the inbox items that were removed, including archived and scheduled ones.
 	Items int `json:"items"`
-	// Cancelled counts the pending jobs, without their fallbacks. InFlight counts the claimed jobs and fallbacks, which get no
-	// further attempt but may still be sent.
+	// Cancelled counts the pending jobs, without their fallbacks. InFlight counts the claimed jobs, fallbacks and digests, whose
+	// current attempt may still send the notices.
 	Cancelled int `json:"cancelled"`
 	InFlight  int `json:"inFlight"`
 	// Warning is set, and logged, if nothing was found or if a group may have items that cannot be found.
@@ -191,11 +191,20 @@ func retractWarning(r Retraction, notices int, ungrouped bool) (text string) {
 	return text
 }
 
-// A marked job that is still in the queue is claimed.
-const inFlightSQL = `
+const (
+	// No worker may claim a waiting digest before the retraction commits. The lock is shared with retractions of its other items.
+	holdDigestsSQL = `
+select true
+  from (select distinct j.digest_id from unnest($1::text[]::uuid[]) x (id)
+         cross join lateral (select j.digest_id from @notifications j where j.id = x.id offset 0) j order by 1) d
+ cross join lateral (select q.id from @notification_queue q where q.id = d.digest_id and q.status + 0 = 0 for share) q`
+
+	inFlightSQL = `
 select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
- cross join lateral (select j.id || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids from @notifications j where j.id = x.id offset 0) j
- cross join lateral (select q.id from @notification_queue q where q.id = any(j.ids) offset 0) q`
+ cross join lateral (select array[j.id, j.digest_id] || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids
+                       from @notifications j where j.id = x.id offset 0) j
+ cross join lateral (select q.id from @notification_queue q where q.id = any(j.ids) and q.status + 0 = 1 offset 0) q`
+)
 
 // cancelJobs cancels the jobs that a statement finds, and returns them.
 func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracted, jobsSQL string, args ...any) (uuid.UUIDs, error) {
@@ -217,6 +226,9 @@ func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracte
 		return nil, err
 	}
 	all := append(jobs[false], jobs[true]...)
+	if err := c.exec(ctx, q, holdDigestsSQL, all.Strings()); err != nil {
+		return nil, err
+	}
 	return all, c.query(ctx, q, inFlightSQL, []any{all.Strings()}, []any{&done.InFlight}, nil)
 }
 

@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/fstest"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -43,11 +45,92 @@ func TestSystemAnUnsentDigestOmitsRetractedItems(t *testing.T) {
 	}
 	require.Equal(t, 1, a.retract("a").Cancelled)
 	require.Equal(t, []string{"ann@example.com [b][c]"}, a.run(2*time.Minute))
-	a.retract("b")
+	require.Zero(t, a.retract("b").InFlight, "the digest waits for its retry")
 	require.Equal(t, []string{"ann@example.com [c]"}, a.run(time.Hour))
 	a.retract("c")
 	require.Empty(t, a.run(time.Hour))
 	require.Equal(t, notifyq.ReasonRetracted, a.job(a.provider.Deliveries()[0].Key).Reason)
+}
+
+func TestSystemADigestThatIsBeingSentCountsAsInFlight(t *testing.T) {
+	t.Parallel()
+	a, ctx := newApp(t, users.Via{Channel: email, Digest: time.Minute}), t.Context()
+	stops := map[string]func(name string) (int, error){
+		"retract key": func(name string) (int, error) {
+			done, err := a.Retract(ctx, users.Retraction{Key: name})
+			return done.InFlight, err
+		},
+		"retract group": func(name string) (int, error) {
+			done, err := a.Retract(ctx, users.Retraction{Group: name})
+			return done.InFlight, err
+		},
+		"cancel group": func(name string) (int, error) {
+			done, err := a.queue.Group(name).Cancel(ctx, op)
+			return done.InFlight, err
+		},
+		"cancel in all tenants": func(name string) (int, error) {
+			done, err := a.queue.Group(name).InAllTenants().Cancel(ctx, op)
+			return done.InFlight, err
+		},
+		"replace": func(name string) (int, error) {
+			done, err := a.queue.Schedule(ctx, notifyq.Notification{
+				IdempotencyKey: name,
+				Channel:        sms,
+				Recipient:      annPhone,
+				Payload:        json.RawMessage(`{"text":"new"}`),
+				Group:          name,
+				Replace:        true,
+			})
+			return done.InFlight, err
+		},
+		"erase": func(name string) (int, error) {
+			done, err := a.Erase(ctx, name, op)
+			return done.InFlight, err
+		},
+	}
+
+	for how, stop := range stops {
+		for _, mixed := range []bool{false, true} {
+			name := fmt.Sprintf("%s, mixed=%t", how, mixed)
+			a.put(person(name, annMail))
+			a.notify(grouped(name, name, name))
+			a.notify(grouped(name, name+" again", name))
+			if mixed {
+				a.notify(grouped("another group", "unrelated", name))
+			}
+
+			var inFlight int
+			var err error
+			a.answer(email, func() error {
+				inFlight, err = stop(name)
+				return nil
+			})
+			a.run(2 * time.Minute)
+			require.NoError(t, err, name)
+			assert.Equal(t, 1, inFlight, name)
+
+			inFlight, err = stop(name)
+			require.NoError(t, err, name)
+			assert.Zero(t, inFlight, "%s, after the digest was sent", name)
+		}
+	}
+}
+
+func TestSystemAnOpenRetractionKeepsADigestFromBeingClaimed(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email, Digest: time.Minute})
+	a.put(person("ann", annMail))
+	a.answer(email, func() error { return notifyq.RetryAfter(errors.New("busy"), time.Hour) })
+	a.notify(news("a", "ann"))
+	a.notify(news("b", "ann"))
+	require.Len(t, a.run(2*time.Minute), 1)
+
+	require.Zero(t, a.in(a.impatient()).retract("a").InFlight)
+	require.Zero(t, a.in(a.impatient()).retract("b").InFlight)
+
+	claimable, err := a.pool.Exec(t.Context(), "select from "+a.db.Schema+".notification_queue for update skip locked")
+	require.NoError(t, err)
+	require.Zero(t, claimable.RowsAffected())
 }
 
 func TestSystemARetractedJobGetsNoFurtherAttempt(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -333,6 +334,12 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 		if first[g].Replaced, first[g].InFlight, err = b.p.cfg.Store.ReplaceGroup(ctx, tx, g, keep[g]); err != nil {
 			return err
 		}
+
+		digests, err := b.p.cfg.Store.MixedDigestsInFlight(ctx, tx, g, math.MaxInt32)
+		if err != nil {
+			return err
+		}
+		first[g].InFlight += digests
 	}
 	return nil
 }

@@ -234,19 +234,19 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	if err != nil || steps == nil {
 		return done, err
 	}
-	done, err = s.sweepTenants(ctx, tx, name, tenants)
+	done, err = s.sweepTenants(ctx, tx, name, action, tenants)
 	done.Items = items
 	return done, err
 }
 
 // sweepTenants divides one batch among the first tenants. Workers sweep the rest.
-func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, tenants []string) (done Swept, err error) {
+func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, action GroupAction, tenants []string) (done Swept, err error) {
 	const inCall = 20
 	first := tenants[:min(len(tenants), inCall)]
 	done.More = len(first) < len(tenants)
 	for _, tenant := range first {
 		var part Swept
-		if err := part.scan(tx.QueryRow(ctx, s.sql(sweepGroupSQL), tenant, name, sweepBatch/len(first))); err != nil {
+		if err := s.sweepFirst(ctx, tx, GroupKey{tenant, name}, action, sweepBatch/len(first), &part); err != nil {
 			return done, err
 		}
 		done = Swept{

@@ -108,9 +108,47 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action G
 		done.Items, err = s.DropScheduledItems(ctx, q, g, "")
 	}
 	if err == nil && action != PauseGroup {
-		err = done.scan(q.QueryRow(ctx, s.sql(sweepGroupSQL), g.Tenant, g.Name, sweepBatch))
+		err = s.sweepFirst(ctx, q, g, action, sweepBatch, &done)
 	}
 	return done, err
+}
+
+// sweepFirst sweeps the first batch of a group's jobs, and sets their counts in done.
+func (s *Store) sweepFirst(ctx context.Context, q Querier, g GroupKey, action GroupAction, batch int, done *Swept) error {
+	if err := done.scan(q.QueryRow(ctx, s.sql(sweepGroupSQL), g.Tenant, g.Name, batch)); err != nil {
+		return err
+	}
+	if action != CancelGroup {
+		return nil
+	}
+
+	digests, err := s.MixedDigestsInFlight(ctx, q, g, batch)
+	if err != nil {
+		return err
+	}
+
+	done.InFlight += digests
+	return nil
+}
+
+// The last condition saves reading the group if the database has no digests.
+var mixedDigestsInFlightSQL = register(`
+select d.id::text
+  from (select n.digest_id from @notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
+         order by n.group_name, n.id limit $3::bigint) n
+ cross join lateral (select q.id from @notification_queue q where q.id = n.digest_id and q.status + 0 = {processing} offset 0) q
+ cross join lateral (select d.id, d.group_name from @notifications d where d.id = q.id offset 0) d
+ where d.group_name is null
+   and (select i.digest_id from @notifications i where i.digest_id is not null order by i.digest_id desc limit 1) is not null`)
+
+// MixedDigestsInFlight counts the claimed digests that combine one of a group's first jobs with items from outside the group.
+// Such a digest has no group, so a cancellation does not find it.
+func (s *Store) MixedDigestsInFlight(ctx context.Context, q Querier, g GroupKey, jobs int) (int, error) {
+	ids, err := collectWithForcedPlan(ctx, q, s.sql(mixedDigestsInFlightSQL), []any{g.Tenant, g.Name, jobs}, pgx.RowTo[string])
+	if err != nil {
+		return 0, err
+	}
+	return len(distinct(ids)), nil
 }
 
 // SweepGroup continues a cancellation or resumption. It waits only briefly for a locked job.

@@ -93,6 +93,10 @@ func (p *planTables) checkGroups(t *testing.T) {
 		"tenant's list":      {sql: sql(listTenantGroupsSQL), args: []any{"", "", "", "", 50}, reads: append([]string{"notifications_tenant_group"}, both...)},
 		"spellings":          {sql: sql(groupSpellingsSQL), args: []any{AllTenants, cases}, reads: []string{"notifications_group"}},
 		"tenant's spellings": {sql: sql(tenantGroupSpellingsSQL), args: []any{"", cases}, reads: []string{"notifications_tenant_group"}},
+		"mixed digests": {
+			sql: sql(mixedDigestsInFlightSQL), args: []any{"many", "k5", planBatch},
+			reads: []string{"notifications_digested", "notifications_group", "notification_queue_pkey", "notifications_pkey"},
+		},
 		"cancellations": {
 			sql: sql(groupCancellationsSQL), args: []any{UnneededReasons, planBatch, "many", "k5"}, reads: []string{"notifications_group", outcomeByID},
 		},

@@ -5038,6 +5038,15 @@ select has_table_privilege($1::text, 'select');
 -- name: store.mergedSQL
 select set_config('enable_nestloop', 'off', true), set_config('enable_mergejoin', 'on', true);
 
+-- name: store.mixedDigestsInFlightSQL
+select d.id::text
+  from (select n.digest_id from "notifyq".notifications n where n.group_name = any(array[$2::text]) and n.tenant = $1
+         order by n.group_name, n.id limit $3::bigint) n
+ cross join lateral (select q.id from "notifyq".notification_queue q where q.id = n.digest_id and q.status + 0 = 1 offset 0) q
+ cross join lateral (select d.id, d.group_name from "notifyq".notifications d where d.id = q.id offset 0) d
+ where d.group_name is null
+   and (select i.digest_id from "notifyq".notifications i where i.digest_id is not null order by i.digest_id desc limit 1) is not null;
+
 -- name: store.monthUsageSQL
 select t.tenant, u.channel, coalesce(sum(u.sent) filter (where u.day = date 'epoch' + $3::int), 0)::bigint, sum(u.sent)::bigint
   from unnest($1::text[]) t (tenant)
@@ -9386,6 +9395,12 @@ union all
   order by j.user_id desc, j.id desc limit $3)
 order by 1 desc limit $3;
 
+-- name: users.holdDigestsSQL
+select true
+  from (select distinct j.digest_id from unnest($1::text[]::uuid[]) x (id)
+         cross join lateral (select j.digest_id from "notifyq".notifications j where j.id = x.id offset 0) j order by 1) d
+ cross join lateral (select q.id from "notifyq".notification_queue q where q.id = d.digest_id and q.status + 0 = 0 for share) q;
+
 -- name: users.importPreferencesSQL
 insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
 select $1::text, x.ref::uuid, x.category, x.channel, x.enabled::boolean, case when x.enabled::boolean then 'epoch' else x.now end,
@@ -9401,8 +9416,9 @@ returning 1;
 
 -- name: users.inFlightSQL
 select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
- cross join lateral (select j.id || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids from "notifyq".notifications j where j.id = x.id offset 0) j
- cross join lateral (select q.id from "notifyq".notification_queue q where q.id = any(j.ids) offset 0) q;
+ cross join lateral (select array[j.id, j.digest_id] || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids
+                       from "notifyq".notifications j where j.id = x.id offset 0) j
+ cross join lateral (select q.id from "notifyq".notification_queue q where q.id = any(j.ids) and q.status + 0 = 1 offset 0) q;
 
 -- name: users.inboxRoomSQL
 select coalesce("notifyq".cap_room($1::text, 'inboxItems'), 0);
@@ -9512,9 +9528,6 @@ select u.tenant, u.id from "notifyq".users u where u.ref = $1::uuid;
 -- name: users.lockForErasureSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 for update;
 
--- name: users.lockForTimingSQL
-select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing for update;
-
 -- name: users.lockNameSQL
 select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text;
 
@@ -9566,12 +9579,6 @@ select j.id, j.fallback_for is not null
 
 -- name: users.oneUserSQL
 select u.ref, u.tenant, u.id, u.name, u.locale, u.time_zone, u.erasing from "notifyq".users u where u.tenant = $1 and u.id = $2;
-
--- name: users.probeFrequenciesSQL
-select true from unnest($2::text[], $3::text[]) u (tenant, ref)
- cross join lateral (select from "notifyq".user_timings t
-                      where t.tenant = u.tenant and t.ref = u.ref::uuid and t.category = $1::text and t.frequency <> 'immediately'
-                        for share) t;
 
 -- name: users.probeSavepointSQL
 savepoint notifyq_marks;
@@ -9697,7 +9704,8 @@ returning true;
 insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_start, quiet_end)
 select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_start, '')::smallint, nullif(x.quiet_end, '')::smallint
   from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end) offset 0) x
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end)
+         order by x.category, x.channel offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_start = excluded.quiet_start, quiet_end = excluded.quiet_end where t.changed_at < excluded.changed_at returning true;
 
@@ -9793,13 +9801,11 @@ insert into "notifyq".user_categories (name, definition) values ($1, $2::text::j
 update "notifyq".suppressions s set source = $2 where s.id = any($1::text[]::uuid[]);
 
 -- name: users.sharedLockSQL
-select 
-concat((select count(pg_advisory_xact_lock_shared(hashtextextended(name, 0))) from unnest($2::text[]) name), "notifyq".lock_notices($1::text[], false));
+select "notifyq".lock_notices($1::text[], false)::text;
 
 -- name: users.sharedLockSQL with database/sql
 select current_setting('server_encoding'), current_setting('client_encoding'),
-       current_setting('transaction_isolation') in ('repeatable read', 'serializable'), 
-concat((select count(pg_advisory_xact_lock_shared(hashtextextended(name, 0))) from unnest($2::text[]) name), "notifyq".lock_notices($1::text[], false)), num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
+       current_setting('transaction_isolation') in ('repeatable read', 'serializable'), "notifyq".lock_notices($1::text[], false)::text, num_nonnulls(set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true), set_config('plan_cache_mode', case when current_setting('citus.version', true) is not null then 'force_custom_plan' else 'force_generic_plan' end, true), set_config('datestyle', 'ISO', true), set_config('bytea_output', 'hex', true), set_config('array_nulls', 'on', true))
   from set_config('notifyq.kept', concat_ws('|', current_setting('enable_seqscan'), current_setting('enable_bitmapscan'),
@@ -9858,7 +9864,8 @@ returning 1;
 insert into "notifyq".user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_start, quiet_end)
 select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_start, '')::smallint, nullif(x.quiet_end, '')::smallint
   from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end) offset 0) x
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end)
+         order by x.category, x.channel offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_start = excluded.quiet_start, quiet_end = excluded.quiet_end returning true;
 
