@@ -40,6 +40,8 @@ package users
 //     (migrate/functions/notices.sql). An advisory lock for each name would fill the server's lock table, and names that
 //     share one would deadlock. A committed row cannot be the lock, because the transaction that first inserts it would
 //     block the group's other notices.
+//   - A change of timing does not wait for open notices, so it can miss their items, which then follow the old choice.
+//     Seeing them would take a lock that conflicts with Notify, and that would also block login codes.
 //   - A pause writes no item. Readers compare an item with its group's pauses. A resumed item gets a new ID, and first_id
 //     links it to its jobs. The first reader also clears an expired item.
 //   - Preferences have their own table, because a suppression can say only "off". The latest choice wins, and an

@@ -71,13 +71,6 @@ type chosenDigests struct {
 	quiet    []policy.Period // the category's, if the notice expires
 }
 
-// It fails to serialize if a user has left a digest since the snapshot. The item would otherwise wait for that digest.
-const probeFrequenciesSQL = `
-select true from unnest($2::text[], $3::text[]) u (tenant, ref)
- cross join lateral (select from @user_timings t
-                      where t.tenant = u.tenant and t.ref = u.ref::uuid and t.category = $1::text and t.frequency <> 'immediately'
-                        for share) t`
-
 // loadFrequencies reads nothing unless the category offers digests, and little unless somebody has chosen one.
 func (f *fanOut) loadFrequencies(ctx context.Context) (err error) {
 	offers := slices.ContainsFunc(f.category.Via, func(v Via) bool { return v.OfferDigestAt != "" })
@@ -89,11 +82,6 @@ func (f *fanOut) loadFrequencies(ctx context.Context) (err error) {
 	for _, a := range f.fresh {
 		users.add(f.c.tenant, a.ref.String())
 		contacts += len(a.contacts)
-	}
-	if f.q.OldSnapshot {
-		if err := f.c.exec(ctx, f.q, probeFrequenciesSQL, users.args(strings.ToLower(f.n.Category))...); err != nil {
-			return err
-		}
 	}
 	timings, err := f.c.loadTimings(ctx, f.q, f.n.Category, users)
 	maps.DeleteFunc(timings, func(_ uuid.UUID, t chosenTiming) bool {

@@ -462,7 +462,7 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s sessi
 		if err != nil {
 			return preferenceList{}, err
 		}
-		list, err := s.c.setPreferences(ctx, s.id, fromToken, subject{}, changes, Timing{})
+		list, err := s.c.setPreferences(ctx, s.id, fromToken, subject{}, changes)
 		return preferenceList{list}, err
 	})
 }

@@ -44,6 +44,15 @@ func (c *Client) lockExclusively(ctx context.Context, q store.Querier, r Retract
 	return now, oldSnapshot, err
 }
 
+// lockPart makes callers' transactions take turns at one part of a user, such as "timing". Two of them could otherwise each lock
+// some of its rows, and then need the other's. A transaction of our own makes no second call, so it does not wait here.
+func (c *Client) lockPart(ctx context.Context, q store.Querier, ref uuid.UUID, part string) error {
+	if !c.joined() {
+		return nil
+	}
+	return c.exec(ctx, q, exclusiveLockSQL, "notifyq user\n"+c.prefix+"\n"+ref.String()+"\n"+part)
+}
+
 // checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.
 // Only another connection can see them.
 func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL, name string) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/locale"
 	"github.com/notifyq/notifyq/internal/policy/optout"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
+	"github.com/notifyq/notifyq/internal/store"
 )
 
 //go:embed page.html
@@ -139,7 +140,7 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	}
 	_, mistake := cmp.Or(timing.QuietHours, &QuietHours{}).parse()
 	if mistake == nil && (len(changes) > 0 || !timing.isEmpty()) {
-		if list, err = s.c.setPreferences(ctx, s.id, source, linked, changes, timing); err != nil {
+		if list, err = s.save(ctx, source, linked, changes, timing); err != nil {
 			return view{}, err
 		}
 	}
@@ -153,6 +154,38 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	v.status, v.Groups = status, viewGroups(words, list, &offered)
 	v.Columns, v.Timing = arrange(v.Groups), timingView(words, list, &offered)
 	return v, err
+}
+
+// save stores nothing if the form is invalid. It commits the preferences first, so that an opt-out takes effect even while the
+// application has an open change of the same timing.
+func (s session) save(ctx context.Context, source string, linked subject, changes []Preference, timing Timing) ([]Preference, error) {
+	if timing.isEmpty() {
+		return s.c.setPreferences(ctx, s.id, source, linked, changes)
+	}
+
+	offered, err := s.c.timing(ctx, s.id)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := offered.check(timing); err != nil {
+		return nil, err
+	}
+
+	if len(changes) > 0 {
+		if _, err := s.c.setPreferences(ctx, s.id, source, linked, changes); err != nil {
+			return nil, err
+		}
+	}
+
+	err = s.c.atomically(ctx, "set timing", func(q store.Querier) error {
+		_, err := s.c.changeTiming(ctx, q, s.id, timing)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return s.c.preferences(ctx, s.id, linked)
 }
 
 // formTiming is like formChanges for the timing.

@@ -429,26 +429,23 @@ func (c *Client) preferences(ctx context.Context, id string, linked subject) (li
 // [notifyq.TopicSuppressionRemoved], as an unsubscribe link does. There is no event while another user's opt-out
 // keeps the address unsubscribed.
 func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
-	return c.setPreferences(ctx, id, fromAPI, subject{}, changes, Timing{})
+	return c.setPreferences(ctx, id, fromAPI, subject{}, changes)
 }
 
-// setPreferences also changes the timing unless that is empty, because the page saves both or neither.
-func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference, timing Timing) (list []Preference, err error) {
+func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference) (list []Preference, err error) {
 	if err := c.checkID("ID", id); err != nil {
 		return nil, err
 	}
-	if len(changes) == 0 && timing.isEmpty() || len(changes) > maxPreferences {
+	if len(changes) == 0 || len(changes) > maxPreferences {
 		return nil, invalid("Preferences", fmt.Sprintf("must have 1 to %d entries", maxPreferences))
 	}
 	// An opt-out must be accepted even during a purge. The user's lock keeps it from leaving a row behind.
 	err = c.atomically(ctx, "set preferences", func(q store.Querier) error {
-		if !timing.isEmpty() { // it takes the stronger lock
-			if _, err := c.changeTiming(ctx, q, id, timing); err != nil {
-				return err
-			}
-		}
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
+			return err
+		}
+		if err := c.lockPart(ctx, q, ref, "preferences"); err != nil {
 			return err
 		}
 		if source != fromAPI { // two tabs that each turn off one of the last two channels must see each other

@@ -205,8 +205,8 @@ func (c *Client) timing(ctx context.Context, id string) (t offeredTiming, err er
 // SetTiming stores up to 1,600 frequencies and the quiet hours, all or none, and returns the user's whole timing. It keeps what
 // change omits, and turns no channel on or off. Each choice must be offered by a category that is not essential.
 //
-// Waiting jobs are sent sooner if the change allows that. It first waits for open transactions that have notified the user, and
-// new notices for the user wait until its own transaction ends.
+// Waiting jobs are sent sooner if the change allows that. The call and [Client.Notify] do not wait for each other, so a
+// concurrent notice is sent under either the old or the new choice.
 func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timing, error) {
 	if err := c.checkID("ID", id); err != nil {
 		return Timing{}, err
@@ -237,15 +237,18 @@ type timingChange struct {
 	quiet     presend.QuietHours
 }
 
-// This lock conflicts with that of Notify, so every item that was stored under the earlier choice is visible.
-const lockForTimingSQL = `select u.ref from @users u where u.tenant = $1 and u.id = $2 and not u.erasing for update`
-
-func (c *Client) lockForTiming(ctx context.Context, q store.Querier, id string) (ref uuid.UUID, err error) {
-	err = c.query(ctx, q, lockForTimingSQL, []any{c.tenant, id}, []any{&ref}, nil)
-	if err == nil && ref == uuid.Nil {
-		err = notifyq.ErrNotFound
+// lockForTiming blocks neither notices nor opt-outs.
+func (c *Client) lockForTiming(ctx context.Context, q store.Querier, id string) (uuid.UUID, error) {
+	ref, err := c.lockUser(ctx, q, id)
+	if err != nil {
+		return uuid.Nil, err
 	}
-	return ref, err
+
+	if c.joined() {
+		return ref, c.lockPart(ctx, q, ref, "timing")
+	}
+	// A call writes only what differs, so two at once would store a mix of their choices.
+	return ref, c.lock(ctx, q, "timing", ref.String())
 }
 
 func (c *Client) changeTiming(ctx context.Context, q store.Querier, id string, change Timing) (offeredTiming, error) {
@@ -312,12 +315,13 @@ func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
 }
 
 const (
-	// $3 is the time of a replayed event, or empty.
+	// $3 is the time of a replayed event, or empty. Concurrent calls lock the rows in the same order.
 	upsertTimingSQL = `
 insert into @user_timings as t (tenant, ref, changed_at, category, channel, frequency, quiet_start, quiet_end)
 select $1::text, $2::uuid, x.at, x.category, x.channel, nullif(x.frequency, ''), nullif(x.quiet_start, '')::smallint, nullif(x.quiet_end, '')::smallint
   from (select x.*, coalesce(nullif($3::text, '')::timestamptz, statement_timestamp()) as at
-          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end) offset 0) x
+          from unnest($4::text[], $5::text[], $6::text[], $7::text[], $8::text[]) x (category, channel, frequency, quiet_start, quiet_end)
+         order by x.category, x.channel offset 0) x
 on conflict (tenant, ref, category, channel) do update
    set changed_at = excluded.changed_at, frequency = excluded.frequency, quiet_start = excluded.quiet_start, quiet_end = excluded.quiet_end`
 

@@ -13,8 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/store"
-	"github.com/notifyq/notifyq/internal/test/dbtest"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/users"
 )
@@ -195,39 +193,35 @@ func TestANewFrequencySendsWhatWaitsOnceAndNoLater(t *testing.T) {
 	}
 }
 
-func TestAChangeOfFrequencyWaitsForAnOpenNotice(t *testing.T) {
+func TestANoticeThatRacesAChangeOfFrequencyIsSentOnce(t *testing.T) {
 	t.Parallel()
-	a := newTimedApp(t, offersDigests)
-	a.choose("ann", email, users.Weekly)
-	tx := a.begin()
-	_, err := a.In(tx).Notify(t.Context(), news("a", "ann"))
-	require.NoError(t, err)
-	changed := make(chan error)
-	go func() {
-		_, err := a.SetTiming(t.Context(), "ann", users.Timing{Frequencies: []users.FrequencyChoice{{Category: "news", Channel: email, Frequency: users.Immediately}}})
-		changed <- err
-	}()
-	a.awaitLocks(1)
-	require.NoError(t, tx.Commit(t.Context()))
-	require.NoError(t, <-changed)
-	require.Equal(t, []string{annMail + " [a]"}, a.run(0))
-}
+	a, ctx := newTimedApp(t, offersDigests), t.Context()
+	a.choose("bob", email, users.Weekly)
 
-func TestAnOldSnapshotDoesNotApplyAnOldFrequency(t *testing.T) {
-	t.Parallel()
-	if dbtest.OnCitus(t) {
-		t.Skip("Citus does not keep a snapshot")
+	old := a.begin()
+	_, err := old.Exec(ctx, "set transaction isolation level repeatable read; select 1")
+	require.NoError(t, err)
+
+	notices, change := a.impatient(), a.impatient()
+	a.in(notices).notify(news("before", "ann", "bob"))
+	a.in(change).choose("ann", email, users.Weekly)
+	a.in(change).choose("bob", email, users.Immediately)
+	a.in(notices).notify(news("during", "ann", "bob"))
+	require.NoError(t, change.Commit(ctx))
+	require.NoError(t, notices.Commit(ctx))
+
+	a.in(old).notify(news("after", "ann", "bob"))
+	require.NoError(t, old.Commit(ctx))
+
+	received := map[string]string{}
+	for _, call := range a.runAt("Fri 08:01") {
+		to, text, _ := strings.Cut(call, " ")
+		received[to] += text
 	}
-	a := newTimedApp(t, offersDigests)
-	a.choose("ann", email, users.Weekly)
-	tx := a.begin()
-	_, err := tx.Exec(t.Context(), "set transaction isolation level repeatable read; select 1")
-	require.NoError(t, err)
-	_, err = a.In(tx).Notify(t.Context(), news("a", "bob"))
-	require.NoError(t, err)
-	a.choose("ann", email, users.Immediately)
-	_, err = a.In(tx).Notify(t.Context(), news("b", "ann"))
-	require.Equal(t, "40001", store.Code(err), err)
+	for _, text := range []string{"[before]", "[during]", "[after]"} {
+		require.Equal(t, 1, strings.Count(received[annMail], text), text)
+		require.Equal(t, 1, strings.Count(received[bobMail], text), text)
+	}
 }
 
 func TestADigestFollowsReadsRetractionsAndOptOuts(t *testing.T) {
