@@ -74,6 +74,10 @@ func TestMigrationsAreNeverEdited(t *testing.T) {
 		"052_renderings.sql":         "c700aa5b3da47af9938c2913bab2ccf0ea9537f5dcb3b0a8eae0e322a046e084",
 		"053_policy_expiry.sql":      "2debbd34a68c6ab4541fa10691c51030b6c4e1d06f3c6a2cd237fb7a60295deb",
 		"054_budgets.sql":            "c12f1aab314292cab9a9b93084e31763519ddc7f8c87ea0708dbe21c3f1b790d",
+		"055_notice_locks.sql":       "cda330587a07de69499b7b38f2614a3ded7641979017865b5dac3ef2ffcc9112",
+		"056_item_times.sql":         "53044a69686e420e986501836f226720a819dc70cb5c54be266475fa28e2d1b5",
+		"057_category_opt_outs.sql":  "6ae34cfd1e33cbb7d12bdd08777849c5166934bcb464fbfd2745632a3403c88b",
+		"058_timings.sql":            "abbe22d466235a7de9dcf0d0a27af29dc43d8aae3179ca7107caf48fde58c14d",
 	}
 	folder := os.DirFS("sql")
 	names, err := fs.Glob(folder, "*")
