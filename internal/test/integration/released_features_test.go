@@ -139,14 +139,17 @@ type releasedFeatures struct {
 		UserLink         string
 		Templates        map[string]string // by file name
 		Notices          []users.Notice
+		PlainNotices     []users.Notice // from a client without templates
+		Events           []notifyq.Event
 		Retracted        []users.Notice
 		Declarations     map[string]users.Declaration
 		Requests         []notifyq.Notification
 	}
-	jobs   map[string]jobStates
-	people *users.Client        // nil before schema version 45
-	app    *users.App           // nil before schema version 54
-	ids    map[string]uuid.UUID // of the requests' jobs, by idempotency key
+	version int // of the release's schema
+	jobs    map[string]jobStates
+	people  *users.Client        // nil before schema version 45
+	app     *users.App           // nil before schema version 54
+	ids     map[string]uuid.UUID // of the requests' jobs, by idempotency key
 
 	mu       sync.Mutex
 	secrets  map[string][]string // that the worker decrypted, by URL
@@ -156,7 +159,13 @@ type releasedFeatures struct {
 // takeFeatures checks the stored jobs of featureJobs, repeats their requests, and removes them from jobs.
 func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]notifyq.Job) *releasedFeatures {
 	r.t.Helper()
-	f := &releasedFeatures{released: r, ids: map[string]uuid.UUID{}, secrets: map[string][]string{}, webhooks: acknowledging()}
+	f := &releasedFeatures{
+		released: r,
+		version:  version,
+		ids:      map[string]uuid.UUID{},
+		secrets:  map[string][]string{},
+		webhooks: acknowledging(),
+	}
 	text, err := os.ReadFile(releasedDir + release + "/application.json")
 	require.NoError(r.t, err)
 	require.NoError(r.t, json.Unmarshal(text, &f.kept))
@@ -165,6 +174,9 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 		maps.Copy(f.jobs, schema45Jobs())
 		if version >= 54 {
 			maps.Copy(f.jobs, schema54Jobs)
+		}
+		if version >= 58 {
+			maps.Copy(f.jobs, schema58Jobs)
 		}
 		f.takeUsers()
 	}
@@ -187,6 +199,10 @@ func (r *released) takeFeatures(release string, version int, jobs map[uuid.UUID]
 	}
 	if f.app != nil {
 		f.readSchema54()
+	}
+	if version >= 58 {
+		f.takeDigests(jobs)
+		f.readSchema58()
 	}
 	return f
 }
@@ -339,5 +355,9 @@ func (f *releasedFeatures) requireDelivered(provider *courier) {
 	}
 	if f.app != nil {
 		f.retractGroup()
+	}
+	if f.version >= 58 {
+		f.requireSchema58Delivered(deliveries, times)
+		f.replayTimings() // last, because a replay also wakes waiting jobs
 	}
 }

@@ -38,6 +38,9 @@ func migrateAndDeliver(t *testing.T, name string, version int, age time.Duration
 	if version >= 54 {
 		r.requireRows(schema54Rows)
 	}
+	if version >= 58 {
+		r.requireRows(schema58Rows)
+	}
 	r.migrateFrom(version)
 	r.shadowClockInFunctions()
 	jobs := r.read()
@@ -71,6 +74,7 @@ func releasedSchemas(t *testing.T) map[string]int {
 
 // emptyTables gives the reason for each table that a fixture may leave empty.
 var emptyTables = map[string]string{
+	"notice_locks":    "its rows are never committed",
 	"tenant_backlogs": "it caches, for about a second, the size of a backlog of over 1,000 jobs",
 }
 
@@ -341,6 +345,7 @@ func (r *released) finish(before map[uuid.UUID]notifyq.Job, features *releasedFe
 	r.requireDelivered(before, provider)
 	if features != nil {
 		features.requireDelivered(provider)
+		features.requirePublished(publisher)
 	}
 	require.Equal(r.t, stored, r.count(requested))
 	require.Zero(r.t, r.count(`@outbox_events where published_at is null`))

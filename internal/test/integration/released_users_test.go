@@ -117,20 +117,31 @@ func (f *releasedFeatures) takeUsers() {
 
 	for name := range f.jobs {
 		if parts := strings.Split(name, "/"); len(parts) == 3 && !strings.Contains(name, " ") {
-			f.ids[name] = one[uuid.UUID](f.bundle, `select id from @notifications
-				where starts_with(idempotency_key, $1 || '/') and user_id = $2 and channel = $3`, parts[0], parts[1], parts[2])
+			f.ids[name] = f.noticeJob(parts[0], parts[1], parts[2])
 		}
 	}
-	require.NotEmpty(f.t, f.kept.Notices)
-	for _, n := range f.kept.Notices {
-		again, err := f.people.ForTenant("acme").Notify(f.t.Context(), n)
+	f.requireReplayed(f.people, f.kept.Notices)
+	f.readUsers()
+	f.readInboxes()
+	f.readLimits()
+}
+
+func (f *releasedFeatures) noticeJob(key, user, channel string) uuid.UUID {
+	f.t.Helper()
+	return one[uuid.UUID](f.bundle, `select id from @notifications
+		where starts_with(idempotency_key, $1 || '/') and user_id = $2 and channel = $3`, key, user, channel)
+}
+
+// requireReplayed repeats notices that the release stored.
+func (f *releasedFeatures) requireReplayed(people *users.Client, notices []users.Notice) {
+	f.t.Helper()
+	require.NotEmpty(f.t, notices)
+	for _, n := range notices {
+		again, err := people.ForTenant("acme").Notify(f.t.Context(), n)
 		require.NoError(f.t, err, n.Key)
 		require.ElementsMatch(f.t, n.To, again.Replayed, n.Key)
 		require.Empty(f.t, again.Jobs, n.Key)
 	}
-	f.readUsers()
-	f.readInboxes()
-	f.readLimits()
 }
 
 func (f *releasedFeatures) readUsers() {
@@ -316,7 +327,7 @@ func (f *releasedFeatures) declareAgain(cfg users.Config) {
 	var err error
 	f.app, err = users.Open(ctx, f.Pool, users.Setup{
 		Config: cfg, Client: notifyq.ClientConfig{Schema: f.Schema, Logger: slog.New(slog.DiscardHandler)}, Categories: f.kept.Declarations,
-		Remote: map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: nil, notifyq.ChannelSMS: nil, notifyq.ChannelPush: nil},
+		Remote: map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: nil, notifyq.ChannelSMS: nil, notifyq.ChannelPush: nil, "CHAT": nil},
 	})
 	require.NoError(f.t, err)
 	categories, err := f.people.Categories(ctx)
@@ -430,10 +441,16 @@ func (f *releasedFeatures) readProfiles() {
 func (f *releasedFeatures) replayPreference() {
 	f.t.Helper()
 	require.EqualValues(f.t, 1, f.exec(`delete from @user_preferences where category = ''`))
-	events := column[string](f.released, `select convert_from(body, 'UTF8') from @outbox_events where topic = $1`, notifyq.TopicPreferenceChanged)
+	f.replayEvents(notifyq.TopicPreferenceChanged)
+	assert.Contains(f.t, f.turnedOff("jon"), "receipt EMAIL")
+}
+
+// replayEvents replays the release's restore events of one topic.
+func (f *releasedFeatures) replayEvents(topic string) {
+	f.t.Helper()
+	events := column[string](f.released, `select convert_from(body, 'UTF8') from @outbox_events where topic = $1`, topic)
 	_, err := f.app.Queue.Replay(f.t.Context(), notifyq.ReplayParams{Events: strings.NewReader(strings.Join(events, "\n")), Operation: operator})
 	require.NoError(f.t, err)
-	assert.Contains(f.t, f.turnedOff("jon"), "receipt EMAIL")
 }
 
 // retractGroup retracts a notice that the release stored.

@@ -31,6 +31,8 @@ type application struct {
 	UserLink         string            // a user's unsubscribe link
 	Templates        map[string]string // by file name
 	Notices          []users.Notice
+	PlainNotices     []users.Notice // from a client without templates
+	Events           []notifyq.Event
 	Retracted        []users.Notice
 	Declarations     map[string]users.Declaration
 	Requests         []notifyq.Notification
@@ -71,7 +73,7 @@ func (m *maker) useFeatures() {
 	m.api = m.start("notifyq-api", "REPORTS_GENERIC_TOKEN=reports-0123456789abcdef0123456789")
 	m.signInAndOut()
 	f.configure()
-	worker := m.worker("good", "CHANNELS=EMAIL,SMS,PUSH,reported,routed,budgeted,restricted", "PUBLIC_URL="+publicURL,
+	worker := m.worker("good", "CHANNELS=EMAIL,SMS,PUSH,CHAT,reported,routed,budgeted,restricted", "PUBLIC_URL="+publicURL,
 		"WORKER_CONCURRENCY=40", "USERS=true", "TEMPLATES_DIR="+templateDir, "PROVIDER_RESTRICTED_ALLOWED_RECIPIENTS=@staff.test",
 		"PROVIDER_ROUTED=http,backup_http", "BACKUP_PROVIDER_URL="+m.mocks.url+"/backup",
 		"PROVIDER_ROUTED_HTTP_RATE_PER_SECOND=100", "PROVIDER_ROUTED_HTTP_RATE_SHARED=true",
@@ -79,7 +81,7 @@ func (m *maker) useFeatures() {
 		"PROVIDER_TIMEOUT_MS=240000", "JOB_VISIBILITY_TIMEOUT_SECONDS=300", "BASE_RETRY_DELAY_MS=1800000", "MAX_RETRY_DELAY_MS=1800000")
 	for _, feature := range []func(){
 		f.categories, f.groups, f.digests, f.fallbacks, f.payloads, f.reports, f.suppressions, f.routes, f.holds, f.tenants, f.webhooks,
-		f.safeguards, f.users, f.declaredNotices, f.waitlist, f.purge,
+		f.safeguards, f.users, f.declaredNotices, f.builtDigests, f.quietHours, f.chatHooks, f.waitlist, f.purge,
 	} {
 		feature()
 	}
@@ -91,6 +93,9 @@ func (m *maker) useFeatures() {
 	f.leaveWaiting()
 	f.leaveUsersWaiting()
 	f.leaveDeclaredNotices()
+	f.leaveTimedNotices()
+	f.leaveOffers()
+	f.leaveEvents()
 	f.retract()
 	f.optOut()
 	f.killDevice()

@@ -205,7 +205,7 @@ func (m *maker) crash() {
 		jobs  []string
 	}{{6, append([]string{once}, stuck...)}, {25, stuck}} {
 		m.until(over)
-		worker := m.worker("hanging", "REPORT_WAIT_MS=0",
+		worker := m.worker("hanging", "REPORT_WAIT_MS=0", "CHANNELS=EMAIL,SMS", // a worker for PUSH could close its circuit
 			fmt.Sprint("JOB_VISIBILITY_TIMEOUT_SECONDS=", round.lease), fmt.Sprint("PROVIDER_TIMEOUT_MS=", round.lease*1000-200))
 		m.until(begun, round.jobs, len(round.jobs))
 		m.until("exists (select from outbox_events where job_id::text = $1 and claim_token is not null)", told)

@@ -22,6 +22,7 @@ var templateFiles = map[string]string{
 	"mention/email.tmpl":    `{{define "subject"}}{{.Data.author}} mentioned you{{end}}{{define "text"}}{{.Data.comment}}{{end}}`,
 	"mention/email.de.tmpl": `{{define "subject"}}{{.Data.author}} hat Sie erwähnt{{end}}{{define "text"}}{{.Data.comment}}{{end}}`,
 	"mention/sms.tmpl":      `{{.Data.author}}: {{.Data.comment}}`,
+	"mention/chat.tmpl":     `{{define "markup"}}slack{{end}}{{.Data.author}}: {{.Data.comment}}`,
 	"mention/push.tmpl":     `{{define "title"}}{{.Data.author}}{{end}}{{define "body"}}{{.Data.comment}}{{end}}`,
 	"mention/inbox.tmpl": `{{define "title"}}{{.Data.author}}{{end}}{{define "body"}}{{.Data.comment}}{{end}}` +
 		`{{define "url"}}https://tracker.example.test/7{{end}}`,
@@ -37,6 +38,21 @@ var declarations = map[string]users.Declaration{
 	"alert": {
 		Via:    []users.Via{{Channel: notifyq.ChannelPush, Fallback: notifyq.ChannelSMS, FallbackAfter: day}},
 		Policy: &notifyq.Policy{},
+	},
+	"activity": {
+		Title:       "Your activity",
+		Description: "Comments on your issues",
+		Via: []users.Via{
+			{Channel: notifyq.ChannelEmail, OfferDigestAt: digestAt, OfferQuietHours: true},
+			{Channel: chat, OfferDigestAt: digestAt},
+		},
+		Policy:    &notifyq.Policy{Unsubscribe: true},
+		Templates: []string{"mention"},
+	},
+	"offer": {
+		Via:       []users.Via{{Channel: users.Inbox, Expire: true}, {Channel: notifyq.ChannelEmail}},
+		Policy:    &notifyq.Policy{},
+		Templates: []string{"mention"},
 	},
 }
 
@@ -70,7 +86,7 @@ func (f *features) writeTemplates(dir string) {
 func (f *features) declare(set *templates.Set) {
 	app, err := users.Open(f.ctx, f.pool, users.Setup{
 		Config: users.Config{Templates: set, URL: publicURL}, Categories: declarations,
-		Remote: map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: nil, notifyq.ChannelSMS: nil, notifyq.ChannelPush: nil},
+		Remote: map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: nil, notifyq.ChannelSMS: nil, notifyq.ChannelPush: nil, chat: nil},
 	})
 	check(err)
 	f.kept.Declarations = declarations
