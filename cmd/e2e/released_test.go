@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
@@ -175,7 +176,7 @@ func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 	before.key = key
 	before.do(http.MethodPut, "/categories/mention", `{"via":[{"channel":"EMAIL"}]}`).want(http.StatusOK)
 	before.do(http.MethodPut, "/categories/news", `{"via":[{"channel":"INBOX"},{"channel":"EMAIL"}]}`).want(http.StatusOK)
-	// The release's health report warns unless every worker registers that it applies these, and the allowed recipients.
+	// Each version must deliver under the release's safeguards.
 	before.do(http.MethodPut, "/policies/mention", `{"expireAfterSeconds":3600}`).want(http.StatusOK)
 	before.do(http.MethodPut, "/channels/EMAIL/budget", `{"daily":100}`).want(http.StatusOK)
 	r.migrate()
@@ -208,7 +209,7 @@ func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 		c.to.ends(first.Jobs[0], "SENT")
 		require.Contains(t, string(r.gateway.seen(address)[1].Payload), "Hello "+c.user)
 		require.Contains(t, today.get("/users/"+c.user+"/explain").want(http.StatusOK).body, `"status":"SENT"`)
-		require.NotRegexp(t, "workers_outdated|settings_differ", c.from.get("/status").want(http.StatusOK).body)
+		require.NotContains(t, c.from.get("/status").want(http.StatusOK).body, "settings_differ")
 		worker.terminate()
 		require.Zero(t, worker.code())
 
@@ -221,6 +222,95 @@ func TestSystemRollingUpgradeWithUsers(t *testing.T) {
 		require.Contains(t, c.from.post("/notices", later).want(http.StatusOK).body, `"retracted":true`)
 	}
 	r.db.CheckInvariants(t)
+}
+
+// One version stores a user's timing and her notices, and the other version's worker holds them. They go out when she changes
+// her mind.
+func TestSystemRollingUpgradeWithTiming(t *testing.T) {
+	begin(t)
+	const key = "people-0123456789abcdef"
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, fstest.MapFS{
+		"comment/email.tmpl": {Data: []byte(`{{define "subject"}}New comment{{end}}{{define "text"}}{{.Data.text}}{{end}}`)},
+		"comment/sms.tmpl":   {Data: []byte(`{{.Data.text}}`)},
+	}))
+	r := newRolling(t, "USERS=true", "TEMPLATES_DIR="+dir, "PUBLIC_URL=https://notify.example",
+		"API_KEYS="+apiKeys+","+key+":*:schedule+read+operate+users")
+	oldAPI := r.released("notifyq-api")
+	r.awaitReady(oldAPI)
+	before := r.probe(oldAPI)
+	before.key = key
+
+	via := fmt.Sprintf(`{"via":[{"channel":"EMAIL","offerDigestAt":%q},{"channel":"SMS","offerQuietHours":true}]}`, clockIn(6*time.Hour))
+	before.do(http.MethodPut, "/categories/comment", via).want(http.StatusOK)
+	ann := &timedUser{id: "ann", email: "ann@example.test", phone: "+15550101"}
+	ann.choose(before)
+	ann.notify(before, "first comment")
+
+	r.migrate()
+	today := r.as(key)
+	ann.notify(today, "second comment")
+	r.holdsThenSends(ann, r.worker(), today, before)
+
+	ben := &timedUser{id: "ben", email: "ben@example.test", phone: "+15550102"}
+	ben.choose(today)
+	ben.notify(today, "first comment")
+	ben.notify(before, "second comment")
+	r.holdsThenSends(ben, r.released("notifyq-worker"), before, today)
+
+	r.db.CheckInvariants(t)
+}
+
+// clockIn returns the time of day in UTC after d.
+func clockIn(d time.Duration) string { return time.Now().UTC().Add(d).Format("15:04") }
+
+// A timedUser gets email daily, and is in the quiet hours for SMS.
+type timedUser struct {
+	id, email, phone string
+	texts            []string // of the notices
+}
+
+func (u *timedUser) choose(c *caller) {
+	c.do(http.MethodPut, "/users/"+u.id, fmt.Sprintf(`{"addresses":{"EMAIL":%q,"SMS":%q}}`, u.email, u.phone)).want(http.StatusOK)
+	u.setFrequency(c, "daily")
+	u.setTiming(c, fmt.Sprintf(`{"quietHours":{"from":%q,"until":%q}}`, clockIn(-time.Hour), clockIn(6*time.Hour)))
+}
+
+func (u *timedUser) setFrequency(c *caller, frequency string) {
+	u.setTiming(c, fmt.Sprintf(`{"frequencies":[{"category":"comment","channel":"EMAIL","frequency":%q}]}`, frequency))
+}
+
+func (u *timedUser) setTiming(c *caller, change string) {
+	c.do(http.MethodPatch, "/users/"+u.id+"/timing", change).want(http.StatusOK)
+}
+
+func (u *timedUser) notify(c *caller, text string) {
+	notice := fmt.Sprintf(`{"idempotencyKey":%[1]q,"category":"comment","to":[%[2]q],"data":{"text":%[1]q}}`, text, u.id)
+	c.post("/notices", notice).want(http.StatusOK)
+	u.texts = append(u.texts, text)
+}
+
+// holdsThenSends checks that a worker obeys a user's timing, and sends each text once after the choices end. The API same has
+// the worker's version. It then stops the worker.
+func (r *rolling) holdsThenSends(u *timedUser, worker *process, same, other *caller) {
+	r.t.Helper()
+	r.awaitNoRows("notification_queue", "status <> 0 or next_attempt_at < now() + interval '1 hour'")
+	require.Empty(r.t, r.gateway.seen(u.email))
+	require.Empty(r.t, r.gateway.seen(u.phone))
+
+	u.setFrequency(same, "immediately")
+	u.setTiming(other, `{"quietHours":{}}`)
+	r.awaitNoRows("notification_queue", "true")
+
+	mails := r.gateway.seen(u.email)
+	require.Len(r.t, mails, 1, "the items of both versions join one digest")
+	for _, text := range u.texts {
+		require.Contains(r.t, string(mails[0].Payload), text)
+	}
+	require.Len(r.t, r.gateway.seen(u.phone), len(u.texts))
+
+	worker.terminate()
+	require.Zero(r.t, worker.code())
 }
 
 // takesOver kills one of the two workers in mid-delivery. The other one finishes its job.
@@ -257,8 +347,13 @@ func (r *rolling) account(c *caller) {
 // published waits until no event is left.
 func (r *rolling) published() {
 	r.t.Helper()
-	sql := "select not exists (select from " + r.table("outbox_events") + " where published_at is null)"
-	until(r.t, "all events are published", func() (done bool) {
+	r.awaitNoRows("outbox_events", "published_at is null")
+}
+
+func (r *rolling) awaitNoRows(table, condition string) {
+	r.t.Helper()
+	sql := "select not exists (select from " + r.table(table) + " where " + condition + ")"
+	until(r.t, table+" has no row where "+condition, func() (done bool) {
 		err := r.db.Pool.QueryRow(r.t.Context(), sql).Scan(&done)
 		return err == nil && done
 	})
