@@ -61,7 +61,7 @@ func TestACategoryStaysOffOnChannelsThatItGains(t *testing.T) {
 	a.put(person("ann", annsMail, annsNumber))
 	require.NoError(t, a.AddDevice(t.Context(), "ann", users.Device{Channel: "PUSH.web", Token: "token"}))
 	a.prefer("ann", users.AllChannels, false)
-	require.Equal(t, 1, a.count("user_preferences where channel = 'EMAIL' and not enabled"), "0.5.0 reads this row")
+	require.Equal(t, 1, a.count("user_preferences where channel = 'EMAIL' and not enabled"), "this row stores the opt-out")
 	a.release(users.Via{Channel: email, Fallback: sms}, users.Via{Channel: push}, users.Via{Channel: users.Inbox})
 	require.Empty(t, a.channelsOn())
 	require.Equal(t, users.Result{Unreached: []string{"ann"}}, a.notify(news("now", "ann")))

@@ -21,7 +21,7 @@ const (
 	HookPrepare
 )
 
-// hooksShift is the position of a worker's Hooks in known_rules.
+// hooksShift is the position of a worker's Hooks in known_rules. The lower bits are ignored, but earlier releases set them.
 const hooksShift = 12
 
 // Has reports whether h includes all of hooks.

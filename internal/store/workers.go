@@ -42,9 +42,6 @@ const (
 // offlineRetention is how long an offline worker stays listed.
 const offlineRetention = `interval '1 day'`
 
-// knownRules fills the low bits of known_rules. The health report of 0.5.0 calls a worker outdated if it lacks them.
-const knownRules int16 = 1<<9 - 1
-
 var writeWorkerSQL = register(`
 insert into @workers as w (id, lock_key, beats, draining, name, version, channels, left_alone, left_until, left_for, known_rules, settings)
 select $1::uuid, $2::bigint, $3::boolean, $4::boolean, $5::text, $6::text, $7::text[], $8::text[], t.until, $10::uuid[], $11::smallint,
@@ -66,7 +63,7 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
 	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.sql(writeWorkerSQL), pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
-			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), knownRules|int16(w.Hooks)<<hooksShift,
+			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), int16(w.Hooks)<<hooksShift,
 			settingsJSON(w.Settings))
 	})
 }

@@ -111,7 +111,7 @@ func TestEveryRecommendedCommandFixesItsProblem(t *testing.T) {
 	for name, c := range map[string]struct{ advisers, sql string }{
 		"paused": {"status,explain k", `insert into @channel_states (channel, paused_at) values ('EMAIL', now())`},
 		"paused tenant": {"status,explain k", `update @notifications set tenant = '-a shop';
-			update @notification_queue set tenant = '-a shop'; update @workers set known_rules = 7;
+			update @notification_queue set tenant = '-a shop';
 			insert into @tenant_limits (tenant, paused_at, updated_at) values ('-a shop', now(), now())`},
 		"failed":            {"status,explain k,failures", finishSQL(store.StatusFailed)},
 		"dead letter":       {"status,explain k,failures", finishSQL(store.StatusDeadLettered)},

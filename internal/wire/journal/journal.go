@@ -78,7 +78,7 @@ type Event struct {
 	ExpiresAt     time.Time `json:"expiresAt,omitzero"`
 	Enabled       bool      `json:"enabled,omitempty"`
 	Removed       bool      `json:"removed,omitempty"`
-	// WholeCategory marks the opt-out of a category, or its removal. Channel is one of its channels, which 0.5.0 requires.
+	// WholeCategory marks the opt-out of a category, or its removal. Channel is one of its channels, whose row stores the opt-out.
 	WholeCategory bool `json:"wholeCategory,omitempty"`
 
 	// A change of timing has a Frequency for its Category and Channel. Otherwise it has quiet hours, which are empty if removed.
