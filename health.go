@@ -93,9 +93,9 @@ type Problem struct {
 //
 //   - Of channel_paused, no_worker, circuit_open and channel_lagging, a channel has only the first that applies.
 //   - no_worker is only a warning if no job is due yet, but the channel differs from a served one only in case.
-//   - channel_lagging counts held jobs only in their tenant's report. Jobs that are deferred by a paused group, a recipient's
-//     rate limit or quiet hours are not due, so they raise no problem. Neither does a fallback until its primary has failed,
-//     unless more than 1,000 such fallbacks of one priority are overdue.
+//   - channel_lagging counts held jobs only in their tenant's report, and those of single recipients only from five recipients.
+//     Jobs that are deferred by a paused group, a recipient's rate limit or quiet hours are not due, so they raise no problem.
+//     Neither does a fallback until its primary has failed, unless more than 1,000 such fallbacks of one priority are overdue.
 //   - jobs_held needs an open circuit that is wider than one recipient, or a hold that has delayed a job for a minute.
 //   - channel_failing examines the latest 1,000 jobs, and needs three that have failed or are retrying. One is enough if it has
 //     an account error, none was sent and the channel has no other problem. It is critical from ten failed jobs that no fallback

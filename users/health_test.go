@@ -1,10 +1,12 @@
 package users_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -111,4 +113,67 @@ func TestOneFailingWebhookIsNoIncidentButManyAre(t *testing.T) {
 	acme.notify(news("many", team...))
 	c.run(0)
 	require.Equal(t, channelFailsForBoth, c.incidents())
+}
+
+// startWorker runs a worker until the test ends.
+func (a *app) startWorker() *notifyq.Worker {
+	a.t.Helper()
+	worker, err := notifyq.NewWorker(a.pool, a.worker)
+	require.NoError(a.t, err)
+
+	ctx, stop := context.WithCancel(a.t.Context())
+	done := make(chan error, 1)
+	go func() { done <- worker.Run(ctx) }()
+	a.t.Cleanup(func() {
+		stop()
+		require.NoError(a.t, <-done)
+	})
+	return worker
+}
+
+func TestJobsThatWaitForOneWebhookAreNoIncident(t *testing.T) {
+	t.Parallel()
+	for _, behavior := range []string{"revoked", "missing", "broken", "throttled"} {
+		t.Run(behavior, func(t *testing.T) {
+			t.Parallel()
+			c := newChatApp(t, users.Via{Channel: chat})
+			c.connect("acme", "ann", behavior)
+			for i := range 20 {
+				c.tenant("acme").notify(news(fmt.Sprint("notice", i), "ann"))
+			}
+			require.NoError(t, notifyqtest.Advance(t.Context(), c.pool, c.db.Schema, time.Hour))
+			c.worker.Concurrency = 1 // throttling opens the circuit while jobs still wait
+			worker := c.startWorker()
+
+			for _, queue := range []*notifyq.Client{c.queue, c.queue.ForTenant("acme")} {
+				require.EventuallyWithT(t, func(check *assert.CollectT) {
+					health, err := queue.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
+					require.NoError(check, err)
+					require.Equal(check, notifyq.HealthWarning, health.Level, health.Problems)
+				}, patience, 200*time.Millisecond)
+			}
+			require.False(t, worker.Stats().Doubted[chat])
+		})
+	}
+}
+
+func TestAWorkerCountsIsolatedFailures(t *testing.T) {
+	t.Parallel()
+	c := newChatApp(t, users.Via{Channel: chat, OfferQuietHours: true})
+	c.setPolicy(notifyq.Policy{TimeZone: tokyo, ExpireAfter: time.Hour})
+	c.connect("", "ann", "invalid")
+	c.connect("", "ben", "works")
+	c.chooseQuiet("ben", night)
+	c.runAt("Mon 23:00")
+	c.notify(news("expires", "ben"))
+	c.run(0)
+	require.NoError(t, notifyqtest.Advance(t.Context(), c.pool, c.db.Schema, 2*time.Hour))
+
+	c.notify(news("first", "ann"))
+	c.notify(news("repeated", "ann"))
+	worker := c.startWorker()
+	require.Eventually(t, func() bool {
+		stats := worker.Stats()
+		return stats.Failed == 3 && stats.IsolatedFailures == 2
+	}, patience, 10*time.Millisecond)
 }

@@ -61,7 +61,7 @@ func (c *chatApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.posted[behavior] = append(c.posted[behavior], message.Text)
 	c.mu.Unlock()
 	w.Header().Set("Retry-After", "3600")
-	switch status := map[string]int{"invalid": 400, "gone": 410, "missing": 404, "throttled": 429, "broken": 500}[behavior]; {
+	switch status := map[string]int{"invalid": 400, "revoked": 401, "gone": 410, "missing": 404, "throttled": 429, "broken": 500}[behavior]; {
 	case behavior == "hangs":
 		<-c.released
 	case status != 0:

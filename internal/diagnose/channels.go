@@ -65,6 +65,16 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 	if err != nil {
 		return nil, nil, err
 	}
+
+	var holds []store.HoldRow
+	if slices.ContainsFunc(partitions, func(f store.Backlog) bool { return f.Lag > 0 && f.Subqueue != "" }) {
+		holds, err = r.Store.Holds(ctx, r.Pool)
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+
+	held := fewHeldRecipients(holds, *r.Tenant)
 	own := byChannel(partitions)
 	for i, name := range names {
 		c := store.ChannelRow{Name: name, PausedAt: rows[i].PausedAt, PausedWith: rows[i].PausedWith}
@@ -72,10 +82,22 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 			c.Due, c.Lag = min(c.Due+f.Due, store.AheadCap+1), max(c.Lag, f.Lag)
 		}
 		if len(own[name]) > 0 {
-			channels = append(channels, Channel{ChannelRow: c, ReadyLag: c.Lag})
+			channels = append(channels, Channel{ChannelRow: c, ReadyLag: ReadyLag(own[name], held[name], c.Lag)})
 		}
 	}
 	return channels, waits, nil
+}
+
+// fewHeldRecipients is like heldScopes for a tenant's single recipients. It omits a channel with many, which is an incident for
+// that tenant.
+func fewHeldRecipients(holds []store.HoldRow, name string) map[string]map[store.Scope]bool {
+	held := heldScopes(slices.DeleteFunc(holds, func(h store.HoldRow) bool { return h.Kind != store.ScopeRecipient || h.Tenant != name }))
+	for channel, scopes := range held {
+		if len(scopes) >= store.ManyUsers {
+			delete(held, channel)
+		}
+	}
+	return held
 }
 
 // excludeHeld lowers the ReadyLag of channels on which only some jobs are held back. Jobs that wait for their tenant's
