@@ -341,7 +341,7 @@ select n.channel, count(*) filter (where o.status = {sent}),
        count(*) filter (where ` + retryingSQL + `),
        count(*) filter (where o.status in ({failed}, {dead_lettered})),
        count(*) filter (where o.status in ({failed}, {dead_lettered}) and ` + supersededSQL + `),
-       count(*) filter (where ` + lostByUserSQL + `) - count(distinct n.tenant || chr(10) || n.user_id) filter (where ` + lostByUserSQL + `),
+       array_agg(n.tenant || chr(10) || n.user_id) filter (where ` + lostByUserSQL + `),
        count(*) filter (where strpos(o.warning, '` + WarningNoLink + `') > 0),
        ` + warnedSQL(WarningIgnored) + `,
        ` + warnedSQL(WarningCategory) + `,
@@ -365,10 +365,12 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.resultsText(tenant), []any{tenant, resultsSample, micros(window)}, func(row pgx.CollectableRow) error {
 			var r Results
-			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &r.Repeated, &r.Unlinked,
+			var failedUsers []string // counted here, because count(distinct) would sort all rows
+			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &failedUsers, &r.Unlinked,
 				&r.Ignored.Jobs, (*[16]byte)(&r.Ignored.Job), &r.Ignored.Warning,
 				&r.WrongCategory.Jobs, (*[16]byte)(&r.WrongCategory.Job), &r.WrongCategory.Warning,
 				&r.Refused, (*[16]byte)(&r.RetryingJob))
+			r.Repeated = len(failedUsers) - len(distinct(failedUsers))
 			all = append(all, r)
 			return err
 		})
