@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -78,6 +79,7 @@ func TestSystemADigestThatIsBeingSentCountsAsInFlight(t *testing.T) {
 				Channel:        sms,
 				Recipient:      annPhone,
 				Payload:        json.RawMessage(`{"text":"new"}`),
+				Delay:          time.Hour,
 				Group:          name,
 				Replace:        true,
 			})
@@ -89,30 +91,37 @@ func TestSystemADigestThatIsBeingSentCountsAsInFlight(t *testing.T) {
 		},
 	}
 
+	checks := map[string]func(want int){} // by recipient
 	for how, stop := range stops {
 		for _, mixed := range []bool{false, true} {
 			name := fmt.Sprintf("%s, mixed=%t", how, mixed)
-			a.put(person(name, annMail))
+			address := fmt.Sprintf("user%d@example.com", len(checks))
+			a.put(person(name, address))
 			a.notify(grouped(name, name, name))
 			a.notify(grouped(name, name+" again", name))
 			if mixed {
 				a.notify(grouped("another group", "unrelated", name))
 			}
 
-			var inFlight int
-			var err error
-			a.answer(email, func() error {
-				inFlight, err = stop(name)
-				return nil
-			})
-			a.run(2 * time.Minute)
-			require.NoError(t, err, name)
-			assert.Equal(t, 1, inFlight, name)
-
-			inFlight, err = stop(name)
-			require.NoError(t, err, name)
-			assert.Zero(t, inFlight, "%s, after the digest was sent", name)
+			checks[address] = func(want int) {
+				inFlight, err := stop(name)
+				assert.NoError(t, err, name)
+				assert.Equal(t, want, inFlight, name)
+			}
 		}
+	}
+
+	var oneAtATime sync.Mutex // more connections would each have to prepare the statements
+	a.worker.Providers[email] = notifyq.ProviderConfig{Provider: notifyq.ProviderFunc(func(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+		oneAtATime.Lock()
+		defer oneAtATime.Unlock()
+		checks[d.Recipient](1)
+		return a.provider.Deliver(ctx, d)
+	})}
+	require.Len(t, a.run(2*time.Minute), len(checks))
+
+	for _, check := range checks {
+		check(0)
 	}
 }
 
