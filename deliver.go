@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/declared"
@@ -50,7 +51,10 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	}
 	var snooze *snoozeError
 	var skip *skipError
+	var split *content.SplitError
 	switch {
+	case errors.As(err, &split):
+		return engine.Prepared{Verdict: w.splitDigest(ctx, j, split.Parts)}
 	case errors.Is(err, content.ErrUnrendered):
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	case errors.As(err, &snooze):
@@ -79,6 +83,21 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 		r.Error = "prepare: " + engine.Withheld
 	}
 	return engine.Prepared{Failure: &r}
+}
+
+// splitDigest replaces a digest with its parts, or makes it wait.
+func (w *Worker) splitDigest(ctx context.Context, j *engine.Job, parts [][]uuid.UUID) presend.Verdict {
+	verdict, err := w.splitter.Split(ctx, &presend.Job{Claimed: j.Claimed, Token: j.Token}, parts)
+	if errors.Is(err, digest.ErrNotSplit) {
+		return w.hooks.Unrendered(ctx, j.Claimed)
+	}
+	if err != nil {
+		if ctx.Err() == nil {
+			w.log.Warn("worker.gate_failed", "jobs", 1, "error", store.Describe(err))
+		}
+		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: time.Second}
+	}
+	return verdict
 }
 
 // resolve calls the Resolve hook, and validates its results.

@@ -154,7 +154,7 @@ const (
 	ReasonAmbiguous    = "ambiguous"     // DEAD_LETTERED: the outcome is unknown, and AmbiguousPark or MaxUnansweredCalls forbids a retry
 	ReasonErased       = "erased"        // CANCELLED: by EraseRecipient
 
-	ReasonReplaced        = "replaced"         // CANCELLED: by Notification.Replace
+	ReasonReplaced        = "replaced"         // CANCELLED: by Notification.Replace, or by the parts of a split digest
 	ReasonRetracted       = "retracted"        // CANCELLED: by Retract of package users
 	ReasonGroupCancelled  = "group_cancelled"  // CANCELLED: by Group.Cancel
 	ReasonCancelRequested = "cancel_requested" // CANCELLED: by CancelByKey, while the job was in flight

@@ -118,7 +118,8 @@ type Replayed struct {
 //
 // A sent digest is stored under its original ID, with the items that the backup has. Request events name its items. Without them,
 // the delivery key identifies the oldest item, the number of items and the time, and Replay takes the items that were waiting with
-// that one. A checksum in the key confirms them if the backup has them all.
+// that one. A checksum in the key confirms them if the backup has them all. The key of a split digest's part identifies only its
+// oldest item.
 //
 // An unconfirmed item is sent again if it has another group than the oldest item, because that group may have been paused. That also
 // happens if the backup has as many candidates as the digest had items, or more, because one was then cancelled or left out. Items

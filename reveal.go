@@ -120,6 +120,9 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 	}
 	if !templated {
 		set = nil
+		if plain := core.Of(c).StoredUsers().PlainTemplates; plain != nil && state.Rendering.ChosenTitle != nil {
+			set = plain()
+		}
 	} else if set == nil {
 		r.note("This process does not have the templates, so it cannot show the message. Set TEMPLATES_DIR, or attach the templates to the client.")
 		return
@@ -137,6 +140,9 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 		r.note("It is unknown whether a template has changed since this message was sent. An earlier release sent it, or only a delivery report confirmed it.")
 	}
 	assumed := &store.Rendering{TimeZone: j.TimeZone, PolicyZone: new("")}
+	if j.Digest.Key == store.ChosenDigestKey {
+		assumed.ChosenTitle = new("")
+	}
 	if known != nil {
 		assumed.Omitted = known.Omitted
 	} else if j.User != "" && j.DigestSize > 0 {
@@ -169,7 +175,8 @@ func (r *Revealed) render(set *sample.Source, state store.RenderState) error {
 		job := &sample.Job{
 			Channel: string(j.Channel), User: j.User, Category: j.Category, TimeZone: was.TimeZone, Link: link, Essential: was.Essential,
 			FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)), Payload: payload, IsDigest: j.DigestSize > 0, DigestKey: j.Digest.Key,
-			PolicyZone: *cmp.Or(was.PolicyZone, new("UTC")),
+			PolicyZone:  *cmp.Or(was.PolicyZone, new("UTC")),
+			ChosenTitle: was.ChosenTitle,
 			Unread: func() (int, error) {
 				if state.Unread == nil {
 					r.note("The number of unread items was not recorded, and is shown as 1.")
@@ -263,6 +270,9 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *conte
 	r := store.Rendering{
 		Version: version, TimeZone: d.TimeZone, PolicyZone: notes.UsedPolicyZone(), LinkBytes: len(d.UnsubscribeURL), Essential: d.Essential,
 		Checksum: new(checksum(withShownLink(d.Payload, d.UnsubscribeURL))),
+	}
+	if choice := notes.Choice(); choice != nil {
+		r.ChosenTitle = &choice.Title
 	}
 	if len(d.Items) == len(items) {
 		return r.Encode()

@@ -361,8 +361,8 @@ type Fallback struct {
 // WorkerConfig.Prepare renders Delivery.Items. An item's payload is limited to 64 KiB and cannot reference content.
 //
 // Display names are ignored. Addresses that differ in case are combined only if they have the same recipient key. Each Web
-// Push endpoint gets its own digest, with the newest item's subscription. In the default summary, text with a Telegram
-// parse_mode becomes plain text, with each link's address after its label.
+// Push endpoint or chat webhook gets its own digest, with the newest item's subscription. In the default summary, text with a
+// Telegram parse_mode becomes plain text, with each link's address after its label.
 //
 // A digest's ID derives from its items. Its CreatedAt is the end of its window, or its last item's time if that is later.
 // Its ScheduledAt is when it was built, for example after quiet hours. A worker builds up to 100 digests in one

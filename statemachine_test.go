@@ -189,6 +189,13 @@ var workerOperations = []jobOperation{
 	{"unused fallback", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		return errorOf(c.store.Withdraw(ctx, c.pool, []uuid.UUID{id}, ReasonFallbackUnused))
 	}},
+	{"split digest", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
+		_, err := c.store.EndSplitDigest(ctx, c.pool, id, id)
+		if errors.Is(err, store.ErrDigestEnded) {
+			return nil
+		}
+		return err
+	}},
 	{"digest", "", func(ctx context.Context, c *Client, id uuid.UUID) error {
 		return c.store.InsertDigests(ctx, c.pool, []*store.NewDigest{{Job: *anyNewJob(), Items: []uuid.UUID{id}}})
 	}},

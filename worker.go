@@ -26,6 +26,7 @@ import (
 	"github.com/notifyq/notifyq/internal/maintenance/rollup"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
+	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/resolve"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
@@ -61,6 +62,7 @@ type Worker struct {
 	allowed     allowlist.Check
 	hooks       *resolve.Check                  // nil before Run
 	relay       *Relay                          // nil without a Publisher
+	splitter    *digest.Splitter                // nil before Run
 	tenantRelay *tenantRelay                    // nil without TenantWebhooks
 	engine      atomic.Pointer[engine.Engine]   // nil before Run
 	listener    atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
@@ -430,6 +432,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 		cfg.Prepare = w.prepare
 		cfg.NeedsPrepare = w.cfg.needsPrepare()
 	}
+	w.splitter = digest.NewSplitter(w.store, cfg.Pool, func() { w.engine.Load().Wake() })
 	w.hooks = &resolve.Check{
 		Store: w.store, Pool: own, Logger: w.log, Hook: w.resolve, StartedAt: time.Now(),
 		Timeout: min(resolve.MaxTimeout, w.cfg.Lease/2), // leases are not renewed meanwhile

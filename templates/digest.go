@@ -12,9 +12,11 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 	payloads "github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/policy/optout"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -72,7 +74,8 @@ type item struct {
 	templated
 	file     *file
 	view     *view
-	rendered members
+	rendered members // for the digest
+	alone    members // as a message of its own, if the digest is chosen
 }
 
 // digest returns nil to keep the worker's default summary.
@@ -81,58 +84,188 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	if err != nil {
 		return nil, err
 	}
-	rendered, err := j.renderDigest(key, items)
-	for _, name := range []string{"cc", "bcc"} {
-		has := func(it item) bool { return !payloads.IsEmpty(it.kept[name]) || !payloads.IsEmpty(it.rendered[name]) }
-		if rendered != nil && rendered[name] == nil && slices.ContainsFunc(items, has) {
+
+	render := j.requestedDigest
+	if j.isChosen() {
+		render = j.chosenDigest
+	}
+	rendered, err := render(key, items)
+	if err != nil {
+		return nil, err
+	}
+
+	if rendered != nil && len(items) > 1 {
+		j.keepCommonCopies(rendered, "cc", items)
+		j.keepCommonCopies(rendered, "bcc", items)
+		j.keepCommonHeaders(rendered, items)
+	}
+	return rendered, nil
+}
+
+// keepCommonCopies sets the member cc or bcc to the addresses that every item has. Any other must not see all items.
+func (j *job) keepCommonCopies(digest members, name string, items []item) {
+	has := func(it item) bool { return it.kept.hasAny(name) || it.rendered.hasAny(name) }
+	if !digest.hasAny(name) && !slices.ContainsFunc(items, has) {
+		return
+	}
+
+	written := digest[name]
+	holders := map[string]int{}
+	for _, it := range items {
+		own := map[string]bool{}
+		for _, list := range j.copiesOf(it, name) {
+			for _, mailbox := range suppression.Copies(members{name: list}.encode()) {
+				own[address.Canonical("EMAIL", mailbox)] = true
+			}
+			if payloads.IsEmpty(written) {
+				written = list
+			}
+		}
+		for mailbox := range own {
+			holders[mailbox]++
+		}
+	}
+
+	delete(digest, name)
+	if written != nil {
+		common := suppression.WithoutCopies(members{name: written}.encode(), func(_ string, _ int, mailbox string) bool {
+			return holders[address.Canonical("EMAIL", mailbox)] < len(items)
+		})
+		maps.Copy(digest, membersOf(common))
+	}
+
+	for _, n := range holders {
+		if n < len(items) {
 			j.add(note{text: "the digest left out its items' " + name + ", who must not see the other items", normalInDigest: true})
 		}
+	}
+}
+
+// keepCommonHeaders is keepCommonCopies for the headers that name recipients.
+func (j *job) keepCommonHeaders(digest members, items []item) {
+	if len(summaries.CopyHeaders(digest["headers"])) == 0 {
+		return
+	}
+
+	for _, it := range items {
+		own := members{}
+		for _, headers := range j.copiesOf(it, "headers") {
+			own = own.with(membersOf(headers))
+		}
+		digest["headers"] = summaries.CommonHeaders(digest["headers"], own.encode())
+	}
+}
+
+// copiesOf returns a member of an item's own message, and the one that the template "digest" would give that item alone.
+func (j *job) copiesOf(it item, name string) [][]byte {
+	defer func(notes []note, dependencies []string) { // these trials are not part of the digest
+		j.notes = notes
+		j.dependencies = dependencies
+	}(j.notes, j.dependencies)
+
+	alone, _ := j.renderAlone(it) // after a failure, the item has no copies
+	lists := [][]byte{alone[name]}
+
+	if j.digestFile != nil {
+		d, _ := j.run(j.digestFile, j.digestFile.parts, it.view, lengths{})
+		lists = append(lists, d.members[name])
+	}
+	return slices.DeleteFunc(lists, payloads.IsEmpty)
+}
+
+// renderAlone returns an item as a message of its own.
+func (j *job) renderAlone(it item) (members, error) {
+	if it.file == nil {
+		return it.kept, nil
+	}
+
+	rendered, _, err := j.fit(it.file, it.view, it.kept, allSteps)
+	if err != nil {
+		return nil, err
+	}
+	return rendered.with(it.kept), nil
+}
+
+// requestedDigest renders a digest that the application has asked for. It may summarize the items.
+func (j *job) requestedDigest(key string, items []item) (members, error) {
+	whole := j.wholeView(items)
+	notes := j.notes // those of a discarded message are dropped
+
+	if haveOneTemplate(items) {
+		if len(items) == 1 {
+			return j.renderAlone(items[0])
+		}
+
+		rendered, err := j.listItems(items, whole)
+		if err != nil && !errors.Is(err, errTooLarge) {
+			return nil, err
+		}
+		if rendered != nil {
+			return rendered, nil
+		}
+		j.notes = notes
+	}
+
+	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
+	rendered, err := j.combine(own, key, items, whole)
+
+	// Plain items were accepted without a template, so none may keep them from being sent.
+	holdsBack := arePlain(items) && (err != nil || rendered.printsNoLink())
+	if own != nil && (holdsBack || errors.Is(err, errTooLarge)) {
+		j.notes = notes
+		return j.combine(nil, key, items, whole)
 	}
 	return rendered, err
 }
 
-func (j *job) renderDigest(key string, items []item) (members, error) {
-	newest := &items[len(items)-1]
-	whole := *newest.view
+// wholeView returns the view of the digest itself, and sets its language.
+func (j *job) wholeView(items []item) *view {
+	whole := *items[len(items)-1].view
 	whole.items = nil
-	allPlain := true
+	whole.Subject = ""
+	whole.Text = ""
+	whole.HTML = ""
+
 	j.language = j.locale
 	for _, it := range items {
 		if it.file != nil {
 			whole.Data = it.view.Data
 			j.language = it.file.language
-			allPlain = false
 		}
 		whole.items = append(whole.items, it.view)
-		whole.user, whole.Locale = cmp.Or(it.user, whole.user), cmp.Or(it.locale, whole.Locale)
+		whole.user = cmp.Or(it.user, whole.user)
+		whole.Locale = cmp.Or(it.locale, whole.Locale)
 	}
-	notes := j.notes // those of a discarded message are dropped
-	if newest.file != nil && len(items) == 1 {
-		rendered, _, err := j.fit(newest.file, &whole, newest.kept, allSteps)
-		return rendered.with(newest.kept), err
+	return &whole
+}
+
+func arePlain(items []item) bool {
+	return !slices.ContainsFunc(items, func(it item) bool { return it.file != nil })
+}
+
+func haveOneTemplate(items []item) bool {
+	return !slices.ContainsFunc(items, func(it item) bool { return it.file == nil || it.name != items[0].name })
+}
+
+// listItems renders the items' common template with all of them. It returns nil if that shows only the newest.
+func (j *job) listItems(items []item, whole *view) (members, error) {
+	newest := items[len(items)-1]
+	kept := envelope(items, func(it item) members { return it.kept })
+	if mode := membersOf(newest.kept["telegram"])["parse_mode"]; mode != nil && newest.file.markup == markdown {
+		kept["telegram"] = members{"parse_mode": mode}.encode() // without it, Telegram would show the escapes
 	}
-	if newest.file != nil && !slices.ContainsFunc(items, func(it item) bool { return it.name != newest.name }) {
-		kept := envelope(items, func(it item) members { return it.kept })
-		if mode := membersOf(newest.kept["telegram"])["parse_mode"]; mode != nil && newest.file.markup == markdown {
-			kept["telegram"] = members{"parse_mode": mode}.encode() // without it, Telegram would show the escapes
-		}
-		switch rendered, excess, err := j.fit(newest.file, &whole, kept, digestSteps); {
-		case err != nil && !errors.Is(err, errTooLarge):
-			return nil, err
-		case err == nil && excess == nil && j.usedItems: // otherwise it shows only the newest
-			return rendered.with(kept), nil
-		}
-		j.notes = notes
+
+	j.usedItems = false
+	rendered, excess, err := j.fit(newest.file, whole, kept, digestSteps)
+	switch {
+	case err != nil:
+		return nil, err
+	case !j.usedItems:
+		return nil, nil
+	case excess != nil:
+		return nil, errTooLarge
 	}
-	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
-	rendered, err := j.combine(own, key, items, &whole)
-	// Plain items were accepted without a template, so none may keep them from being sent.
-	holdsBack := allPlain && (err != nil || rendered.printsNoLink())
-	if own != nil && (holdsBack || errors.Is(err, errTooLarge)) {
-		j.notes = notes
-		return j.combine(nil, key, items, &whole)
-	}
-	return rendered, err
+	return rendered.with(kept), nil
 }
 
 func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) {
@@ -158,11 +291,12 @@ func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) 
 
 // combine renders each item alone, and joins the results with the file own, which may be nil.
 func (j *job) combine(own *file, key string, items []item, whole *view) (members, error) {
+	j.digestFile = own
 	mail := true
 	hasText := true
 	hasHTML := false
 	hasBodies := true
-	allPlain := true
+	allPlain := arePlain(items)
 	for i := range items {
 		it := &items[i]
 		if err := j.renderItem(it, lengths{}); err != nil {
@@ -173,17 +307,19 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		hasText = hasText && text
 		hasHTML = hasHTML || html
 		hasBodies = hasBodies && (text || html)
-		allPlain = allPlain && it.file == nil
 	}
 	directions := j.directions(items)
 	isolate(whole.items)
 	newest := items[len(items)-1]
 	limits := j.limitsOf(newest.file, newest.rendered)
-	mail = baseOf(string(j.channel)) == "email" || mail && !allPlain && limits == unlimited
+	maySummarize := allPlain && !j.isChosen()
+	mail = baseOf(string(j.channel)) == "email" || mail && !maySummarize && limits == unlimited
 	_, filesFit := attachments(items, func(it item) members { return it.rendered })
 	switch {
-	case allPlain && (!hasBodies || !filesFit || !mail && own == nil):
+	case maySummarize && (!hasBodies || !filesFit || !mail && own == nil):
 		return nil, nil
+	case j.isChosen() && !filesFit:
+		return nil, errTooLarge
 	case len(items) == 1:
 		return items[0].rendered, nil
 	case own != nil:
@@ -192,10 +328,10 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		}
 		return j.joinWith(own, items, whole)
 	case !mail:
-		return j.summarize(key, items, limits), nil
+		return j.summarize(key, items, limits)
 	}
 	rendered, err := j.joinMail(whole, items, directions, allPlain)
-	if errors.Is(err, errTooLarge) {
+	if errors.Is(err, errTooLarge) && !j.isChosen() {
 		for _, it := range items {
 			it.view.abridge()
 		}
@@ -260,9 +396,14 @@ func (j *job) joinMail(whole *view, items []item, directions []direction, allPla
 	if err != nil {
 		return nil, err
 	}
-	whole.Subject = escaped(j.digestWords(j.language, len(whole.items)).Count("digest.title", len(whole.items)))
-	d, err := j.run(f, f.parts, whole, lengths{})
-	if err != nil || allPlain && d.printsNoLink() { // the layout needs variables or a link that these items lack
+	whole.Subject = escaped(j.digestTitle(j.digestWords(j.language, len(whole.items)), len(whole.items)))
+	parts := f.parts
+	if j.keepsLayouts {
+		parts = f.bare
+	}
+
+	d, err := j.run(f, parts, whole, lengths{})
+	if err != nil || (allPlain || j.isChosen()) && d.printsNoLink() { // the layout needs variables or a link that these items lack
 		d, err = j.run(f, f.bare, whole, lengths{})
 	}
 	return d.members, err
@@ -271,13 +412,23 @@ func (j *job) joinMail(whole *view, items []item, directions []direction, allPla
 func (j *job) renderItem(it *item, most lengths) (err error) {
 	var d draft
 	if it.file != nil {
-		if d, err = j.run(it.file, it.file.bare, it.view, most); err != nil {
+		parts := it.file.bare
+		if j.keepsLayouts {
+			parts = it.file.parts
+			it.view.Subject = "" // as in a single mail
+		}
+		if d, err = j.run(it.file, parts, it.view, most); err != nil {
 			return err
 		}
 	}
 	m := d.with(it.kept)
 	it.rendered = m
-	it.view.show(cmp.Or(text(m["subject"]), text(m["title"])), cmp.Or(text(m["text"]), text(m["body"])), text(m["html"]))
+
+	body := cmp.Or(text(m["text"]), text(m["body"]))
+	if body == "" && j.isChosen() { // the template "digest" may print only texts
+		body = textOf(text(m["html"]))
+	}
+	it.view.show(cmp.Or(text(m["subject"]), text(m["title"])), body, text(m["html"]))
 	return nil
 }
 
@@ -343,6 +494,13 @@ func envelope(items []item, of func(item) members) members {
 	}
 	if files, _ := attachments(items, of); files != nil {
 		kept["attachments"] = array(files)
+	}
+
+	// Without this member, Discord would not ping a template's own mentions.
+	mentionsOf := func(it item) []byte { return strictjson.Member(of(it)[chathook.Member], "allowed_mentions") }
+	mentions := mentionsOf(items[0])
+	if mentions != nil && !slices.ContainsFunc(items, func(it item) bool { return !bytes.Equal(mentionsOf(it), mentions) }) {
+		kept[chathook.Member] = members{"allowed_mentions": mentions}.encode()
 	}
 	return kept
 }

@@ -58,13 +58,18 @@ type job struct {
 	link         link
 	sensitive    bool // it is never shortened
 	untranslated bool // it is rendered in the default language
-	probing      bool // a digest is rendered only to find errors, so it is not shortened
+	probing      bool // a digest is not shortened, because it is only a trial or must be complete
 
 	unread     func() (int, error) // nil at scheduling
 	policyZone func() string       // nil if the policy is unknown
 
 	language   string // of a digest's own words
 	sampleChat chat   // stands for the webhook that a sample lacks
+	category   string
+	// chosenTitle is set if the user has chosen the digest. It is the category's title, which may be empty.
+	chosenTitle  *string
+	keepsLayouts bool  // each section of the digest has its own
+	digestFile   *file // the application's, if it has joined the items
 
 	// known are lengths that made the same variables fit for another user. chosen are those that fit searched for.
 	known, chosen map[int]int

@@ -16,10 +16,11 @@ import (
 
 // checked is the result of rendering a job at scheduling, without its kept members.
 type checked struct {
-	rendered  members
-	needsLink bool        // the job or its digest prints the unsubscribe link unconditionally
-	tooLong   error       // it does not fit its channel
-	lengths   map[int]int // of its variables, if it was shortened
+	rendered   members
+	needsLink  bool        // the job or its digest prints the unsubscribe link unconditionally
+	listsItems bool        // its own file reads .Items
+	tooLong    error       // it does not fit its channel
+	lengths    map[int]int // of its variables, if it was shortened
 }
 
 // check renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
@@ -49,7 +50,9 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 	v, item := j.view(m, now), notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
 	try := func() (alone, whole members, err error) {
 		j.known = result.lengths // the search would take most of the caller's transaction
+		j.usedItems = false
 		alone, excess, err := j.fit(f, v, m.kept, allSteps)
+		result.listsItems = j.usedItems
 		if j.chosen != nil {
 			result.lengths = j.chosen
 		}

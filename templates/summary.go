@@ -43,12 +43,10 @@ type summary struct {
 
 // summarize lists the items with the longest variables that let all fit. If that would leave too little of each, it lists
 // as many as fit. Like the default summary, it gives a gateway all of them in "digest".
-func (j *job) summarize(key string, items []item, limits size.Format) members {
+func (j *job) summarize(key string, items []item, limits size.Format) (members, error) {
 	s := summary{job: j, items: items, limits: limits, dialect: dialect{markup: plain}}
-	var entries [][]byte
+	all := digestMember(key, items) // before they are shortened
 	for _, it := range items {
-		at, _ := json.Marshal(it.ScheduledAt) // it was decoded from JSON
-		entries = append(entries, members{"id": quote(it.ID.String()), "scheduledAt": at, "payload": it.rendered.encode()}.encode())
 		if d, known := it.dialect(); known && (s.markup == plain || d.mode != "" && s.markup != telegram) {
 			s.dialect = d
 		}
@@ -56,7 +54,21 @@ func (j *job) summarize(key string, items []item, limits size.Format) members {
 	if limits == unlimited { // an unknown chat or gateway
 		s.limits = size.Telegram
 	}
-	return s.fit().with(members{"digest": members{"key": quote(key), "items": array(entries)}.encode()})
+
+	list := s.fit()
+	if j.isChosen() && len(j.measure(s.limits, list)) > 0 {
+		return nil, errTooLarge
+	}
+	return list.with(members{"digest": all}), nil
+}
+
+func digestMember(key string, items []item) []byte {
+	var entries [][]byte
+	for _, it := range items {
+		at, _ := json.Marshal(it.ScheduledAt) // it was decoded from JSON
+		entries = append(entries, members{"id": quote(it.ID.String()), "scheduledAt": at, "payload": it.rendered.encode()}.encode())
+	}
+	return members{"key": quote(key), "items": array(entries)}.encode()
 }
 
 func (s *summary) fit() members {
@@ -115,7 +127,7 @@ func sectionsOf(m members) string {
 // message counts the items that have no line.
 func (s *summary) message(lines []string) members {
 	words := s.digestWords(s.language, len(s.items))
-	title := words.Count("digest.title", len(s.items))
+	title := s.digestTitle(words, len(s.items))
 	to := s.items[len(s.items)-1].view.chat
 	if more := len(s.items) - len(lines); len(lines) == 0 {
 		lines = []string{to.escape(s.markup, title)}

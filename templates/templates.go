@@ -208,6 +208,7 @@ func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) {
 type itemOptions struct {
 	policyZone   string
 	untranslated bool
+	chosen       bool
 }
 
 func (s *Set) renderItem(i *sample.Item) ([]byte, error) {
@@ -215,7 +216,7 @@ func (s *Set) renderItem(i *sample.Item) ([]byte, error) {
 	if i.InDigest {
 		n.Digest = &notifyq.Digest{}
 	}
-	return s.render(n, itemOptions{i.PolicyZone, i.Untranslated}, false)
+	return s.render(n, itemOptions{i.PolicyZone, i.Untranslated, i.Chosen}, false)
 }
 
 var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a job without a category never has; " +
@@ -225,6 +226,9 @@ var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a jo
 func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators bool) (json.RawMessage, error) {
 	m, isTemplate, err := s.shared.parse(nil, n.Tenant, n.Payload, n.Sensitive)
 	if !isTemplate {
+		if options.chosen && !canJoin(membersOf(n.Payload), nil, false) {
+			return nil, errNotJoined
+		}
 		return n.Payload, nil
 	}
 	if err != nil {
@@ -244,6 +248,8 @@ func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators 
 	// A kept member can replace the part that prints the link, but a digest does not keep it.
 	case forValidators && n.Category == "" && !n.Sensitive && result.needsLink && (n.Digest != nil || rendered.printsNoLink()):
 		err = errNeverLinked
+	case options.chosen && !canJoin(rendered, m.kept, result.listsItems):
+		err = errNotJoined
 	}
 	if err != nil {
 		return nil, &content.RenderError{Cause: err}
@@ -261,9 +267,19 @@ func standIn(kept members) json.RawMessage {
 }
 
 // Prepare is a WorkerConfig.Prepare hook. It renders templated payloads and digests, and leaves other jobs unchanged. If it
-// cannot render a translation, it uses the default language. If that fails too, it logs the reason and returns an error that keeps the job pending without using an attempt.
+// cannot render a translation, it uses the default language. If that fails too, it logs the reason and returns an error that
+// keeps the job pending without using an attempt. For a digest, that error makes the worker send the items that do render, so
+// a hook that calls Prepare must return or wrap it.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
-	p, err := s.prepare(d, content.MemoryOf(ctx), content.Unread(ctx), func() string { return content.PolicyZone(ctx) })
+	p, err := s.prepare(d, content.MemoryOf(ctx), job{
+		unread:      content.Unread(ctx),
+		policyZone:  func() string { return content.PolicyZone(ctx) },
+		chosenTitle: chosenTitleOf(ctx, d),
+	})
+	if split, ok := errors.AsType[*content.SplitError](err); ok && errors.Is(split.Cause, errNotJoined) {
+		return err // no template is at fault
+	}
+
 	if p.untranslated != nil && s.shouldLog(p.untranslated.Error()) {
 		s.cfg.Logger.WarnContext(ctx, "template.translation_failed", "jobId", d.Key, "channel", d.Channel, "error", p.untranslated.Error())
 	}
@@ -301,7 +317,8 @@ type prepared struct {
 	untranslated error // why the default language was used
 }
 
-func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, unread func() (int, error), policyZone func() string) (prepared, error) {
+// prepare renders d. start has the inputs that a delivery lacks.
+func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (prepared, error) {
 	var m *templated // nil for a digest
 	var malformed error
 	if !isSummary(d) {
@@ -315,17 +332,45 @@ func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, unread func() 
 	if err = cmp.Or(err, malformed); err != nil {
 		return prepared{}, err
 	}
-	start := job{library: l, channel: d.Channel, userID: d.User, zone: d.TimeZone, link: link(d.UnsubscribeURL), sensitive: d.Sensitive}
-	start.unread, start.policyZone = sync.OnceValues(unread), policyZone
-	j, again := start, start
-	again.untranslated = true
-	other := *d
-	err = j.prepare(d, m)
-	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
-	fault := cmp.Or(err, j.refusal())
-	if fault == nil || again.prepare(&other, m) != nil || err == nil && again.refusal() != nil {
-		return prepared{notes: j.notes, version: versionOf(j.dependencies), usedZone: j.usedZone}, err
+
+	start.library = l
+	start.channel = d.Channel
+	start.category = d.Category
+	start.userID = d.User
+	start.zone = d.TimeZone
+	start.link = link(d.UnsubscribeURL)
+	start.sensitive = d.Sensitive
+	start.unread = sync.OnceValues(start.unread)
+
+	p, err := start.prepareInAnyLanguage(d, m)
+	if err != nil && m == nil && len(d.Items) > 1 {
+		items := splitter{job: start, digest: d}
+		if parts := items.parts(); len(parts) > 1 {
+			return p, &content.SplitError{Parts: parts, Cause: err}
+		}
 	}
+	return p, err
+}
+
+// prepareInAnyLanguage uses the default language if a translation fails. It leaves j unchanged.
+func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *templated) (prepared, error) {
+	other := *d
+	first := *j
+	err := first.prepare(d, m)
+	result := prepared{notes: first.notes, version: versionOf(first.dependencies), usedZone: first.usedZone}
+
+	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
+	fault := cmp.Or(err, first.refusal())
+	if fault == nil || errors.Is(fault, errNotJoined) {
+		return result, err
+	}
+
+	again := *j
+	again.untranslated = true
+	if again.prepare(&other, m) != nil || err == nil && again.refusal() != nil {
+		return result, err
+	}
+
 	d.Payload = other.Payload
 	notes := append([]note{{text: "the default language was used, because of " + fault.Error()}}, again.notes...)
 	return prepared{notes, versionOf(again.dependencies), again.usedZone, fault}, nil

@@ -89,7 +89,13 @@ func (s *Set) display(j *sample.Job) (payload []byte, version string, err error)
 			d.Items = append(d.Items, notifyq.DigestItem(item))
 		}
 	}
-	p, err := s.prepare(&d, nil, j.Unread, func() string { return j.PolicyZone })
+
+	start := job{
+		unread:      j.Unread,
+		policyZone:  func() string { return j.PolicyZone },
+		chosenTitle: j.ChosenTitle,
+	}
+	p, err := s.prepare(&d, nil, start)
 	j.UsedZone = p.usedZone
 	return d.Payload, p.version, err
 }

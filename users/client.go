@@ -131,7 +131,7 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		sweptAt: new(atomic.Pointer[time.Time]), tokenKeys: tokenKeys,
 		logged: new(loggedWarnings), streams: newHub(), inboxCaps: new(inboxCaps),
 	}
-	added := core.Users{Directory: directory{c}}
+	added := core.Users{Directory: directory{c}, PlainTemplates: plainTemplates}
 	if cfg.Templates != nil {
 		added.Templates = sample.SourceOf(cfg.Templates)
 		added.MissingFiles = c.missingFiles

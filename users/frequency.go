@@ -1,7 +1,7 @@
 package users
 
 // This file makes a notice's job an ordinary digest item if its user has chosen a frequency. The window ends at the user's next
-// digest, so workers need not know the choice. Whenever that is not possible, the job is sent as if there were no choice.
+// digest, so workers need not read the choice. Whenever that is not possible, the job is sent as if there were no choice.
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/sample"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/members"
@@ -182,26 +183,47 @@ func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
 // personalBytes is the most that a user's name and subscription add to a payload.
 const personalBytes = 8 << 10
 
-// canJoin reports whether the job can be an item, without losing its other recipients or its files.
+// canJoin reports whether the job can be an item. It decides once for each channel and locale, and a worker sends alone whatever
+// it has missed.
 func (f *fanOut) canJoin(j *plannedJob) bool {
-	p, u := &f.payloads, &j.to.User
-	key := shapeKey{channel: j.contact.channel, locale: u.Locale}
-	if joins, known := f.digests.joins[key]; known {
-		return joins
+	key := shapeKey{channel: j.contact.channel, locale: j.to.Locale}
+	joins, known := f.digests.joins[key]
+	if !known {
+		joins = f.payloads.canJoin(&j.to.User, key.channel)
+		f.digests.joins[key] = joins
 	}
-	extra := p.extra(key.channel)
-	joins := extra != nil || p.set != nil
-	if joins && extra != nil {
-		has := func(name string) bool { return !members.IsEmpty(strictjson.Member(extra, name)) }
-		joins = !slices.ContainsFunc([]string{"cc", "bcc", "attachments", "template"}, has) && !content.HasReference(extra)
-	}
-	joins = joins && len(extra)+len(f.n.Data)+personalBytes <= notifyq.MaxPayloadBytes && !content.HasReference(f.n.Data)
-	if joins && p.set != nil {
-		_, err := p.render(u, key.channel, chosenDigest(minWindow))
-		joins = err == nil
-	}
-	f.digests.joins[key] = joins
 	return joins
+}
+
+func (p *payloads) canJoin(u *User, channel notifyq.Channel) bool {
+	extra := p.extra(channel)
+	switch {
+	case extra == nil && p.set == nil:
+		return false
+	case len(extra)+len(p.notice.Data)+personalBytes > notifyq.MaxPayloadBytes:
+		return false
+	case content.HasReference(extra), content.HasReference(p.notice.Data):
+		return false
+	case !members.IsEmpty(strictjson.Member(extra, "attachments")):
+		return false
+	}
+
+	item := &sample.Item{
+		Channel:  string(channel),
+		Tenant:   p.tenant,
+		TimeZone: u.TimeZone,
+		InDigest: true,
+		Chosen:   true,
+		Payload:  extra,
+	}
+	if p.set == nil {
+		_, err := sample.RenderItem(plainTemplates(), item)
+		return err == nil
+	}
+
+	item.Payload = p.unshared(extra, u)
+	_, err := sample.RenderItem(p.set, item)
+	return err == nil
 }
 
 func chosenDigest(window time.Duration) *notifyq.Digest {

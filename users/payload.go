@@ -273,14 +273,19 @@ const willFail = "the provider will probably refuse the message: "
 
 // measure warns of a plain payload that is too long for its channel. The client may have no validator that refuses it.
 func (p *payloads) measure(to *contact, payload []byte) {
-	base, _, _ := strings.Cut(strings.ToLower(string(to.channel)), ".")
-	limits := cmp.Or(size.OfSubscription([]byte(to.subscription)), size.ByName[base])
+	limits := limitsOf(to.channel, []byte(to.subscription))
 	if limits == "" || limits == size.Unlimited {
 		return
 	}
 	if broken := size.Check(limits, payload); len(broken) > 0 {
 		p.warn(to.channel, willFail+broken[0].Field+" "+broken[0].Rule)
 	}
+}
+
+// limitsOf returns "" if the limits of a plain payload are unknown.
+func limitsOf(channel notifyq.Channel, subscription []byte) size.Format {
+	base, _, _ := strings.Cut(strings.ToLower(string(channel)), ".")
+	return cmp.Or(size.OfSubscription(subscription), size.ByName[base])
 }
 
 // ruleOf returns why a template failed, without the words that introduce a refusal.

@@ -84,13 +84,18 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 	if len(kept) == len(d.Items) {
 		return nil
 	}
-	items := make([]digest.Item, len(kept))
-	for i, item := range kept {
+	d.Items = kept
+	d.Payload, err = summaryOf(d)
+	return err
+}
+
+// summaryOf returns the default payload for a digest's current items.
+func summaryOf(d *notifyq.Delivery) ([]byte, error) {
+	items := make([]digest.Item, len(d.Items))
+	for i, item := range d.Items {
 		items[i] = digest.Item(item)
 	}
-	d.Items = kept
-	d.Payload, err = digest.Rewrite(string(d.Channel), d.DigestKey, items)
-	return err
+	return digest.Rewrite(string(d.Channel), d.DigestKey, items)
 }
 
 const (

@@ -37,7 +37,7 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	h := &hooks{c: &worker, inbox: newInboxReads(&worker)}
 	h.cache.Store(new(cachedCategories))
 	h.stages = &userStages{
-		Queue: c.root, Resolve: h.resolve, SkipRead: h.skipRead, Render: h.render, NeedsPrepare: h.needsPrepare, PrepareOnly: h.prepareOnly,
+		Queue: c.root, Resolve: h.resolve, SkipRead: h.beforeHook, Render: h.render, NeedsPrepare: h.needsPrepare, PrepareOnly: h.prepareOnly,
 		OffersQuietHours: h.offersQuietHours,
 	}
 	attached := core.Of(cfg)
@@ -50,14 +50,14 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	if h.stages.IsWithoutOwnHook(cfg.Prepare) {
 		cfg.Prepare = h.prepareOnly
 	} else {
-		cfg.Prepare = around(h.stages, h.skipRead, cfg.Prepare, h.render)
+		cfg.Prepare = around(h.stages, h.beforeHook, cfg.Prepare, h.render)
 	}
 }
 
 type userStages = core.UserStages[notifyq.Client, notifyq.Target, notifyq.Delivery]
 
 func (h *hooks) prepareOnly(ctx context.Context, d *notifyq.Delivery) error {
-	return around(h.stages, h.skipRead, nil, h.render)(ctx, d)
+	return around(h.stages, h.beforeHook, nil, h.render)(ctx, d)
 }
 
 // around returns a hook that runs before, own and after, each of which may be nil. If the stages have begun, it runs only own.
@@ -139,13 +139,28 @@ func (h *hooks) needsPrepare(j *store.Claimed) bool {
 		j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel))
 }
 
+// beforeHook has the steps that come before the application's Prepare hook.
+func (h *hooks) beforeHook(ctx context.Context, d *notifyq.Delivery) error {
+	if err := h.skipRead(ctx, d); err != nil {
+		return err
+	}
+
+	h.markChosen(ctx, d)
+	return nil
+}
+
 // render has the steps that come after the application's Prepare hook.
 func (h *hooks) render(ctx context.Context, d *notifyq.Delivery) error {
+	var err error
 	if set := h.c.cfg.Templates; set != nil {
-		if err := set.Prepare(h.withUnread(ctx, d), d); err != nil {
-			return err
-		}
+		err = set.Prepare(h.withUnread(ctx, d), d)
+	} else {
+		err = joinPlainItems(ctx, d)
 	}
+	if err != nil {
+		return err
+	}
+
 	keepSubscription(d)
 	return nil
 }

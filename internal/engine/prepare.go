@@ -133,7 +133,7 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 	ctx, cancel := context.WithTimeout(e.loader.ctx, j.provider.Timeout)
 	defer cancel()
 	failed := func(text string) Prepared { return Prepared{Failure: &Result{Class: ClassTransient, Error: text}} }
-	own, done := &Job{Claimed: new(*j.Claimed), claimedAt: j.claimedAt, verdict: j.verdict}, make(chan Prepared, 1)
+	own, done := &Job{Claimed: new(*j.Claimed), Token: j.Token, claimedAt: j.claimedAt, verdict: j.verdict}, make(chan Prepared, 1)
 	e.spawn(func() {
 		p := failed("prepare: the hook panicked or ended its goroutine")
 		defer func() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -29,7 +30,7 @@ const (
 // DigestBucket selects the items that belong together.
 type DigestBucket struct {
 	Tenant, User, Channel, Recipient, RecipientKey, Category, Key string
-	// Item is one of the items. The others have the same Web Push endpoint, or none if it has none.
+	// Item is one of the items. The others have the same Web Push endpoint or chat webhook, or none if it has none.
 	Item uuid.UUID
 }
 
@@ -102,8 +103,10 @@ func (s *Store) LockDigestRecipients(
 	return now, reserved, err
 }
 
-// endpointSQL is the Web Push endpoint in the payload of notification n, or empty. The search saves parsing other payloads.
-const endpointSQL = `coalesce(case when strpos(n.payload::text, '"endpoint"') > 0 then n.payload -> 'subscription' ->> 'endpoint' end, '')`
+// endpointSQL is the Web Push endpoint or chat webhook in the payload of notification n, or empty. The search saves parsing other
+// payloads.
+const endpointSQL = `coalesce(case when strpos(n.payload::text, '"subscription"') > 0
+                    then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, '')`
 
 // digestAddress ignores the display name and case of an email address. The recipient key is not enough, because it may
 // identify a person with several addresses.
@@ -334,10 +337,75 @@ type NewDigest struct {
 // InsertDigests stores digests with their slots, and ends their items, which tx must have locked. It skips a digest that has
 // already expired or whose group was cancelled, and leaves its ID zero.
 func (s *Store) InsertDigests(ctx context.Context, tx Querier, digests []*NewDigest) error {
-	digests, err := s.withLiveGroups(ctx, tx, digests)
-	if err != nil || len(digests) == 0 {
+	digests, err := s.withLiveGroups(ctx, tx, digests, func(d *NewDigest) uuid.UUID { return d.Items[0] })
+	if err != nil {
 		return err
 	}
+	return s.insertDigests(ctx, tx, digests)
+}
+
+// ErrDigestEnded means that a digest was not split, because it was cancelled, has expired or has lost its claim.
+var ErrDigestEnded = errors.New("the digest has ended")
+
+// The claim made no call, so its attempt is refunded. A digest without any attempt leaves its slots to its parts.
+var endSplitDigestSQL = register(`
+with {end}
+select count(*) from gone`, "{end}", ending{
+	rows: `where q.id = $1 and q.claim_token = $2`,
+	set: outcomeValues{
+		"status":           `{cancelled}`,
+		"reason":           `'replaced'`,
+		"attempt_count":    `q.attempt_count - 1`,
+		"first_attempt_at": `case when q.attempt_count > 1 or q.redrive_count > 0 then q.first_attempt_at end`,
+	},
+	freeSlot: slotIsUnused,
+}.ctes())
+
+// EndSplitDigest ends a claimed digest, and returns the attributes that its parts inherit. tx must then call InsertDigestParts.
+func (s *Store) EndSplitDigest(ctx context.Context, tx Querier, id, token uuid.UUID) (DigestItem, error) {
+	if _, err := tx.Exec(ctx, digestTimeoutsSQL); err != nil {
+		return DigestItem{}, err
+	}
+
+	locked, err := s.LockDigestItems(ctx, tx, []uuid.UUID{id})
+	if err != nil {
+		return DigestItem{}, err
+	}
+	if len(locked) == 0 {
+		return DigestItem{}, ErrDigestEnded
+	}
+
+	var ended int
+	if err := tx.QueryRow(ctx, s.sql(endSplitDigestSQL), pgUUID(id), pgUUID(token)).Scan(&ended); err != nil {
+		return DigestItem{}, err
+	}
+	if ended == 0 {
+		return DigestItem{}, ErrDigestEnded
+	}
+	return locked[0], nil
+}
+
+// InsertDigestParts stores all parts of the digest whole, and points its items to them. After an error, tx must roll back.
+func (s *Store) InsertDigestParts(ctx context.Context, tx Querier, whole uuid.UUID, parts []*NewDigest) error {
+	live, err := s.withLiveGroups(ctx, tx, parts, func(*NewDigest) uuid.UUID { return whole })
+	if err != nil {
+		return err
+	}
+	if err := s.insertDigests(ctx, tx, live); err != nil {
+		return err
+	}
+
+	if slices.ContainsFunc(parts, func(d *NewDigest) bool { return d.ID == uuid.Nil }) {
+		return ErrDigestEnded
+	}
+	return nil
+}
+
+func (s *Store) insertDigests(ctx context.Context, tx Querier, digests []*NewDigest) error {
+	if len(digests) == 0 {
+		return nil
+	}
+
 	jobs, indexes := make([]NewJob, len(digests)), make([]int, len(digests))
 	for i, d := range digests {
 		jobs[i], indexes[i] = d.Job, i // their keys are random, so they need no order
@@ -380,8 +448,9 @@ func (s *Store) insertWithIDs(ctx context.Context, tx Querier, jobs []NewJob, re
 	return out, err
 }
 
-// withLiveGroups locks the digests' groups in order, and returns a copy of digests without those of cancelled groups.
-func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDigest) ([]*NewDigest, error) {
+// withLiveGroups locks the digests' groups in order, and returns a copy of digests without those of cancelled groups. source
+// returns the oldest job that a digest replaces.
+func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDigest, source func(*NewDigest) uuid.UUID) ([]*NewDigest, error) {
 	through := make(map[GroupKey]uuid.UUID)
 	for _, d := range digests {
 		if d.Job.Group != "" {
@@ -403,7 +472,8 @@ func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDi
 	})
 	return slices.DeleteFunc(slices.Clone(digests), func(d *NewDigest) bool {
 		last := through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}]
-		return slices.Compare(d.Items[0][:], last[:]) <= 0
+		oldest := source(d)
+		return slices.Compare(oldest[:], last[:]) <= 0
 	}), err
 }
 

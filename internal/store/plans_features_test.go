@@ -66,8 +66,12 @@ func (p *planTables) digestPlans() map[string]planned {
 		"split": {sql: p.store.sql(splitBucketsSQL), args: digestBucketColumns.args([]DigestBucket{{User: "ann"}}), reads: []string{"notifications_user", "notifications_pkey"}},
 		"lock":  {sql: p.store.sql(lockDigestItemsSQL), args: []any{ids}, reads: []string{policyByKey, policyExpiry, "notification_queue_pkey", "notifications_pkey"}},
 		"place": {sql: p.store.sql(placeDigestsSQL), args: []any{ids, slices.Repeat([]time.Time{time.Now()}, len(ids))}, reads: []string{"notification_queue_pkey"}},
-		"drop":  {sql: p.store.sql(dropDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "worker_options_pkey"}},
-		"end":   {sql: p.store.sql(endDigestItemsSQL), args: []any{ids, ids}, reads: []string{"notification_queue_pkey", "notifications_pkey", optionsByName}},
+		"end split": {
+			sql: p.store.sql(endSplitDigestSQL), args: []any{ids[0], ids[1]},
+			reads: []string{"notification_queue_pkey", "rate_limit_reservations_pkey", "worker_options_pkey"},
+		},
+		"drop": {sql: p.store.sql(dropDigestItemsSQL), args: []any{ids}, reads: []string{"notification_queue_pkey", "worker_options_pkey"}},
+		"end":  {sql: p.store.sql(endDigestItemsSQL), args: []any{ids, ids}, reads: []string{"notification_queue_pkey", "notifications_pkey", optionsByName}},
 	}
 }
 

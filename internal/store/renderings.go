@@ -22,6 +22,8 @@ type Rendering struct {
 	PolicyZone *string `json:"policyZone,omitempty"`
 	// Omissions describes the items in Omitted. 0.5.0 did not store it.
 	Omissions Omissions `json:"omissions,omitempty"`
+	// ChosenTitle is set if the digest was joined in full because its user chose it. It is the category's title, which may be empty.
+	ChosenTitle *string `json:"chosen,omitempty"`
 	// Checksum detects any other difference. It is too short to identify a message.
 	Checksum *uint16 `json:"sum,omitempty"`
 }
@@ -57,7 +59,7 @@ func WhyOmitted(reason string) string {
 }
 
 // omissionsOnlySQL is the rendering of the outcome o without what erasure removes. The items' outcomes depend on the rest.
-const omissionsOnlySQL = `nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'sum'], jsonb_object(array[]::text[]))::json`
+const omissionsOnlySQL = `nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'chosen', 'sum'], jsonb_object(array[]::text[]))::json`
 
 // SentAsStored is the encoded Rendering of a digest that passed no Prepare hook.
 const SentAsStored = "{}"

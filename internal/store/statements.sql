@@ -2585,6 +2585,48 @@ delete from "notifyq".report_rejections r where r.tenant = $1 and r.provider = $
 -- name: store.endSessionSQL
 insert into "notifyq".console_signouts (session, expires_at) values ($1, $2) on conflict (session) do nothing;
 
+-- name: store.endSplitDigestSQL
+with gone as (
+    delete from "notifyq".notification_queue q
+     where q.id = $1 and q.claim_token = $2
+    returning q.id as id, q.tenant as tenant, q.attempt_count - 1 as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, case when q.attempt_count > 1 or q.redrive_count > 0 then q.first_attempt_at end as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
+), outcome as (
+    insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
+    select id, tenant, 5, statement_timestamp(), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, 'replaced', last_error, error_code, provider
+      from gone
+), finished as (
+    insert into "notifyq".finished_jobs (job_id, finished_at)
+    select id, statement_timestamp() from gone where exists (select from "notifyq".worker_options w where w.name = 'request_events')
+    on conflict do nothing
+), slot as (
+    delete from "notifyq".rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
+)
+select count(*) from gone;
+
+-- name: store.endSplitDigestSQL on Citus
+with shared_clock as materialized (select statement_timestamp() as now), gone as (
+    delete from "notifyq".notification_queue q
+     where q.id = $1 and q.claim_token = $2
+    returning q.id as id, q.tenant as tenant, q.attempt_count - 1 as attempt_count, q.max_attempts as max_attempts, q.reconciliation_granted as reconciliation_granted, q.redrive_count as redrive_count, q.last_redriven_at as last_redriven_at, case when q.attempt_count > 1 or q.redrive_count > 0 then q.first_attempt_at end as first_attempt_at, q.last_error as last_error, q.error_code as error_code, q.provider as provider
+), outcome_rows (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider) as materialized (
+    select * from (select id, tenant, 5, (select now from shared_clock), attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, 'replaced', last_error, error_code, provider
+      from gone
+) r (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
+), outcome as (
+    insert into "notifyq".notification_outcomes (id, tenant, status, finished_at, attempt_count, max_attempts, reconciliation_granted, redrive_count, last_redriven_at, first_attempt_at, reason, last_error, error_code, provider)
+    select * from outcome_rows where not exists (select from "notifyq".schema_version limit 0)
+    ), finished_rows (job_id, finished_at) as materialized (
+    select * from (select id, (select now from shared_clock) from gone where exists (select from "notifyq".worker_options w where w.name = 'request_events')
+    ) r (job_id, finished_at)
+), finished as (
+    insert into "notifyq".finished_jobs (job_id, finished_at)
+    select * from finished_rows where not exists (select from "notifyq".schema_version limit 0)
+    on conflict do nothing
+), slot as (
+    delete from "notifyq".rate_limit_reservations r using gone where r.job_id = any(array[gone.id]) and (r.booked or gone.first_attempt_at is null)
+)
+select count(*) from gone;
+
 -- name: store.endedSQL
 with gone as (
     delete from "notifyq".notification_queue q
@@ -2722,7 +2764,7 @@ update "notifyq".outbox_events e set idempotency_key = null, recipient_key = nul
 with mine as materialized (
     select o.id from "notifyq".notification_outcomes o where o.id = any($1::uuid[])
 ), outcome as (
-    update "notifyq".notification_outcomes o set last_error = null, provider_id = null, warning = null, rendering = nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'sum'], jsonb_object(array[]::text[]))::json
+    update "notifyq".notification_outcomes o set last_error = null, provider_id = null, warning = null, rendering = nullif(o.rendering::jsonb - array['version', 'zone', 'policyZone', 'link', 'essential', 'chosen', 'sum'], jsonb_object(array[]::text[]))::json
       from mine where o.id = any(array[mine.id])
 ), attempt as (
     update "notifyq".notification_attempts a set error = null from mine where a.id = any(array[mine.id])
@@ -3240,7 +3282,9 @@ select b.position - 1, x.id, x.bytes
                     then lower(coalesce(substring(b.recipient from '<([^<>]+)>$'), b.recipient)) else b.recipient end)
         and coalesce(n.user_id, '') = b.user_id and least(n.scheduled_at, q.due) <= statement_timestamp() and n.withdrawn is null
         and case when q.cancel_reason is null
-                 then n.id = b.item or coalesce(case when strpos(n.payload::text, '"endpoint"') > 0 then n.payload -> 'subscription' ->> 'endpoint' end, '') = coalesce((select coalesce(case when strpos(n.payload::text, '"endpoint"') > 0 then n.payload -> 'subscription' ->> 'endpoint' end, '') from "notifyq".notifications n where n.id = b.item), '') end
+                 then n.id = b.item or coalesce(case when strpos(n.payload::text, '"subscription"') > 0
+                    then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, '') = coalesce((select coalesce(case when strpos(n.payload::text, '"subscription"') > 0
+                    then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, '') from "notifyq".notifications n where n.id = b.item), '') end
         and coalesce(coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
@@ -9039,7 +9083,8 @@ select q.id from "notifyq".notification_queue q where q.waits_for like 'category
 -- name: store.waitingItemsSQL
 select n.id, n.tenant, coalesce(n.user_id, ''), n.channel, n.recipient_key, coalesce(n.category, ''), coalesce(n.digest_key, ''),
        case when b.channel = 'EMAIL' and strpos(n.recipient, chr(64)) > 0
-                    then lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient)) else n.recipient end || ' ' || coalesce(case when strpos(n.payload::text, '"endpoint"') > 0 then n.payload -> 'subscription' ->> 'endpoint' end, ''), coalesce(n.group_name, ''), n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
+                    then lower(coalesce(substring(n.recipient from '<([^<>]+)>$'), n.recipient)) else n.recipient end || ' ' || coalesce(case when strpos(n.payload::text, '"subscription"') > 0
+                    then coalesce(n.payload -> 'subscription' ->> 'endpoint', n.payload -> 'subscription' ->> 'url') end, ''), coalesce(n.group_name, ''), n.scheduled_at, coalesce(n.expires_at, greatest(n.scheduled_at, n.created_at) + case when n.category is not null and ((select min(e.expire_after_seconds) from "notifyq".category_policies e) is not null) then (
            select coalesce(case when not bool_or(e.essential) then min(e.seconds) filter (where k.override) end,
                            min(e.seconds) filter (where not k.override))
              from (values (false, ''), (true, n.tenant)) k (override, tenant)

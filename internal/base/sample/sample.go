@@ -53,6 +53,7 @@ type Job struct {
 	FirstAttemptAt                                     time.Time
 	Payload                                            []byte
 	Unread                                             func() (int, error) // called at most once
+	ChosenTitle                                        *string             // see store.Rendering
 
 	UsedZone bool // set by Display if the message has a time
 }
@@ -66,6 +67,7 @@ type Item struct {
 	Channel, Tenant, TimeZone string
 	PolicyZone                string // for an inbox item, which no worker renders
 	Sensitive, InDigest       bool
+	Chosen                    bool // it is an error if the message could not join a digest that its user has chosen
 	Untranslated              bool // it gets the default language, but still its reader's formats
 	Payload                   []byte
 }

@@ -83,6 +83,8 @@ type Users struct {
 	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
 	Templates    *sample.Source
 	MissingFiles func(context.Context) ([]sample.MissingFile, error)
+	// PlainTemplates returns the set that joins a chosen digest if the application has no templates.
+	PlainTemplates func() *sample.Source
 }
 
 // Restorer replays events about stored users.

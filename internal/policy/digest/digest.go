@@ -14,6 +14,7 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/suppression"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
 	"github.com/notifyq/notifyq/internal/wire/content"
 )
 
@@ -131,10 +132,7 @@ func windowsOf(items []*presend.Job) (windows []*window) {
 	}
 	byKey := make(map[key]*window)
 	for _, j := range items {
-		k := key{store.DigestBucket{
-			Tenant: j.Tenant, Channel: j.Channel, Recipient: j.Recipient, RecipientKey: j.RecipientKey, Category: j.Category, Key: j.DigestKey,
-			User: j.User,
-		}, suppression.Endpoint(j.Payload)}
+		k := key{bucketOfJob(j.Claimed), endpointOf(j.Payload)}
 		w := byKey[k]
 		if w == nil {
 			w = &window{DigestBucket: k.DigestBucket, quota: j.Quota}
@@ -146,6 +144,26 @@ func windowsOf(items []*presend.Job) (windows []*window) {
 		j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest}
 	}
 	return windows
+}
+
+func bucketOfJob(j *store.Claimed) store.DigestBucket {
+	return store.DigestBucket{
+		Tenant:       j.Tenant,
+		User:         j.User,
+		Channel:      j.Channel,
+		Recipient:    j.Recipient,
+		RecipientKey: j.RecipientKey,
+		Category:     j.Category,
+		Key:          j.DigestKey,
+	}
+}
+
+// endpointOf returns the browser or the chat webhook that a payload names, or "".
+func endpointOf(payload []byte) string {
+	if !suppression.MayHaveAddresses(payload) {
+		return ""
+	}
+	return cmp.Or(suppression.Endpoint(payload), chathook.URL(membersOf(payload)["subscription"]))
 }
 
 func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestItem) (err error) {

@@ -32,4 +32,11 @@
 // One transaction builds up to 100 digests that share no bucket and no limit. If it fails, they are built one at a time
 // until the cause is found. The builder runs in the claimer, after the claim's other jobs have started. It stops after a
 // few milliseconds, and returns the remaining items to the queue.
+//
+// # Splitting a digest
+//
+// Only rendering shows that a week's comments need three SMS, or that one item's template is gone. The builder cannot render,
+// because it runs in the claimer and knows nothing of the application's hook. Instead, the Prepare hook returns a
+// content.SplitError. One transaction then ends the digest as replaced, stores a digest for each part, and points the items to
+// those. The parts pass every check and limit like any other job.
 package digest

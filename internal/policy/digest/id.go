@@ -41,6 +41,15 @@ func newID(items []store.DigestItem) uuid.UUID {
 	return id
 }
 
+// partID returns the ID of a part of a split digest. It describes only the oldest item, because a replay would take the
+// neighbors of that item for the others, although they may be in a part that was never sent.
+func partID(whole uuid.UUID, items []uuid.UUID) uuid.UUID {
+	oldest := slices.MinFunc(items, func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
+	id := store.FirstIDAt(store.TimeOf(whole).Truncate(time.Millisecond).Add(time.Millisecond))
+	copy(id[8:], tailOf(oldest))
+	return id
+}
+
 func tailOf(items ...uuid.UUID) []byte {
 	items = slices.SortedFunc(slices.Values(items), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
 	all := sha256.New()

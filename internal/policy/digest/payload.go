@@ -126,11 +126,15 @@ func renderable(items []store.DigestItem) []store.DigestItem {
 
 // Rewrite returns the payload of a digest that has only the given items, of which there must be at least one.
 func Rewrite(channel, key string, items []Item) ([]byte, error) {
+	return render(store.DigestBucket{Channel: channel, Key: key}, asStored(items))
+}
+
+func asStored(items []Item) []store.DigestItem {
 	stored := make([]store.DigestItem, len(items))
 	for i, item := range items {
 		stored[i] = store.DigestItem{ID: item.ID, ScheduledAt: item.ScheduledAt, Payload: item.Payload}
 	}
-	return render(store.DigestBucket{Channel: channel, Key: key}, stored)
+	return stored
 }
 
 // Words are a summary's own words. The keys are those of package locale's catalogue, which a program without templates need not link.
@@ -184,6 +188,11 @@ func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 	if p.ReplyTo == nil {
 		p.ReplyTo = newest["reply_to"]
 	}
+	if len(CopyHeaders(p.Headers)) > 0 {
+		for _, other := range payloads {
+			p.Headers = CommonHeaders(p.Headers, membersOf(other)["headers"])
+		}
+	}
 	p.Digest.Key = b.Key
 	for i := range items {
 		p.Digest.Items = append(p.Digest.Items, Item{items[i].ID, encodable(items[i].ScheduledAt), items[i].Payload})
@@ -193,6 +202,32 @@ func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 	encoder.SetEscapeHTML(false)
 	err := encoder.Encode(p)
 	return bytes.TrimSpace(out.Bytes()), err
+}
+
+// copyHeaders can give a mail more recipients.
+var copyHeaders = []string{"cc", "bcc", "resent-to", "resent-cc", "resent-bcc", "x-mc-bccaddress", "x-smtpapi", "x-msys-api"}
+
+// CopyHeaders returns those of a mail's headers that name further recipients.
+func CopyHeaders(headers []byte) map[string][]byte {
+	found := membersOf(headers)
+	maps.DeleteFunc(found, func(name string, value []byte) bool {
+		return !slices.Contains(copyHeaders, strings.ToLower(name)) || !bytes.Contains(value, []byte("@"))
+	})
+	return found
+}
+
+// CommonHeaders returns a digest's headers without the CopyHeaders that an item lacks.
+func CommonHeaders(digest, item []byte) []byte {
+	copies := CopyHeaders(digest)
+	own := CopyHeaders(item)
+
+	common := []byte(`{}`)
+	for name, value := range strictjson.Members(digest) {
+		if copies[name] == nil || bytes.Equal(value, own[name]) {
+			common = strictjson.AppendMember(common, name, value)
+		}
+	}
+	return common
 }
 
 // encodable replaces a time that RFC 3339 cannot represent, so that one item cannot block its digest.

@@ -159,7 +159,7 @@ func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*presend.Job)
 
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
 func (c Check) dropCopies(j *presend.Job, l *list) {
-	j.Payload = withoutCopies(j.Payload, func(member string, index int, address string) bool {
+	j.Payload = WithoutCopies(j.Payload, func(member string, index int, address string) bool {
 		reason, _ := l.reason(j, "", c.Canonical(j.Channel, address))
 		if reason != "" {
 			note := fmt.Sprintf("%s[%d] was dropped because it is suppressed (%s)", member, index, reason)

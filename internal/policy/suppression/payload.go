@@ -106,9 +106,9 @@ func addressOf(value []byte) string {
 	return ""
 }
 
-// withoutCopies returns a copy of a valid payload without the cc and bcc addresses that drop selects. A list keeps its JSON
+// WithoutCopies returns a copy of a valid payload without the cc and bcc addresses that drop selects. A list keeps its JSON
 // type, and is left out if it becomes empty.
-func withoutCopies(payload []byte, drop func(member string, index int, address string) bool) []byte {
+func WithoutCopies(payload []byte, drop func(member string, index int, address string) bool) []byte {
 	out := append(make([]byte, 0, len(payload)), '{')
 	for name, value := range strictjson.Members(payload) {
 		if name == "cc" || name == "bcc" {

@@ -24,7 +24,7 @@ func TestWithoutCopies(t *testing.T) {
 	t.Parallel()
 	for payload, want := range withAndWithout {
 		require.Contains(t, Copies([]byte(payload)), "gone@x")
-		require.JSONEq(t, want, string(withoutCopies([]byte(payload), dropGone)))
+		require.JSONEq(t, want, string(WithoutCopies([]byte(payload), dropGone)))
 	}
 }
 
@@ -35,7 +35,7 @@ func FuzzWithoutCopies(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		if Copies(payload) != nil {
-			rest := withoutCopies(payload, dropGone)
+			rest := WithoutCopies(payload, dropGone)
 			require.True(t, json.Valid(rest))
 			require.False(t, slices.ContainsFunc(Copies(rest), isGone))
 		}

@@ -21,6 +21,17 @@ const TemplateMember = "$notifyqTemplate"
 // ErrUnrendered is wrapped by a Prepare hook that cannot render a template. The job then waits for a worker that can.
 var ErrUnrendered = errors.New("the template was not rendered")
 
+// SplitError is returned by a Prepare hook for a digest that needs several messages.
+type SplitError struct {
+	Parts [][]uuid.UUID // the items of each message
+	Cause error
+}
+
+func (e *SplitError) Error() string { return e.Cause.Error() }
+
+// Unwrap returns ErrUnrendered, because a digest that cannot be split must wait.
+func (*SplitError) Unwrap() error { return ErrUnrendered }
+
 // ErrNoTemplates is wrapped by templates.New for an empty directory.
 var ErrNoTemplates = errors.New("found no templates, such as welcome/email.tmpl")
 
@@ -34,6 +45,38 @@ type Warnings struct {
 	text     string
 	version  string
 	omitted  map[uuid.UUID]Omission
+	choice   *Choice
+}
+
+// A Choice describes a digest that its user has chosen, and that must therefore show its items in full.
+type Choice struct {
+	Title   string      // of the category; it may be empty
+	Summary []byte      // the payload before the application's hook
+	Items   []uuid.UUID // before that hook too
+}
+
+// SetChoice marks the digest that is being prepared, if any.
+func SetChoice(ctx context.Context, c *Choice) {
+	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.choice = c
+	}
+}
+
+// ChoiceOf returns the value of [SetChoice], or nil.
+func ChoiceOf(ctx context.Context) *Choice {
+	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
+		return w.Choice()
+	}
+	return nil
+}
+
+// Choice returns the value of [SetChoice], or nil.
+func (w *Warnings) Choice() *Choice {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.choice
 }
 
 // An Omission is why a Prepare hook removed an item from a digest, and since when that reason has applied.

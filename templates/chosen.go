@@ -1,0 +1,380 @@
+package templates
+
+// This file joins the items of a digest that their user has chosen. The application asked for whole messages, so such a digest
+// is never cut or summarized. For example, 40 comments become one mail, but may need three SMS. Two push messages with different
+// links remain two.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/locale"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	summaries "github.com/notifyq/notifyq/internal/policy/digest"
+	payloads "github.com/notifyq/notifyq/internal/policy/members"
+	"github.com/notifyq/notifyq/internal/wire/chathook"
+	"github.com/notifyq/notifyq/internal/wire/content"
+	"github.com/notifyq/notifyq/internal/wire/strictjson"
+)
+
+// errNotJoined makes the worker split the digest.
+var errNotJoined = errors.New("its items need more than one message")
+
+// maxJoinedBytes leaves room for a mail's encoding within the vendors' limit of 10 MB.
+const maxJoinedBytes = 4 << 20
+
+var (
+	textMembers = []string{"subject", "title", "text", "body", "html"}
+	chatMembers = []string{"slack", "telegram", chathook.Member}
+)
+
+func (j *job) isChosen() bool { return j.chosenTitle != nil }
+
+// chosenTitleOf returns nil unless d is a chosen digest. A hook that makes up its own items has taken it over, because the
+// worker could not split those.
+func chosenTitleOf(ctx context.Context, d *notifyq.Delivery) *string {
+	choice := content.ChoiceOf(ctx)
+	if choice == nil {
+		return nil
+	}
+
+	stored := make(map[uuid.UUID]bool, len(choice.Items))
+	for _, id := range choice.Items {
+		stored[id] = true
+	}
+	for _, it := range d.Items {
+		if !stored[it.ID] {
+			return nil
+		}
+		delete(stored, it.ID)
+	}
+	return &choice.Title
+}
+
+// chosenDigest returns one message with everything that the items would have shown alone, or errNotJoined.
+func (j *job) chosenDigest(key string, items []item) (members, error) {
+	if len(items) == 1 {
+		return j.renderAlone(items[0])
+	}
+
+	j.probing = true
+	for i := range items {
+		alone, err := j.renderAlone(items[i])
+		if err != nil {
+			return nil, err
+		}
+		if alone.needsOwnMessage() {
+			return nil, errNotJoined
+		}
+		items[i].alone = alone
+	}
+
+	joined, err := j.joinInFull(key, items)
+	if errors.Is(err, errTooLarge) {
+		return nil, errNotJoined
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	limits := j.limitsOf(items[len(items)-1].file, joined)
+	if len(j.measure(limits, joined)) > 0 || len(joined["text"])+len(joined["html"]) > maxJoinedBytes {
+		return nil, errNotJoined
+	}
+	return joined, nil
+}
+
+// joinInFull tries the items' own template, then the template "digest", and then the built-in formats.
+func (j *job) joinInFull(key string, items []item) (members, error) {
+	hasKeptCard := slices.ContainsFunc(items, func(it item) bool { return it.kept.hasCard() })
+	if hasKeptCard || !haveSameDetails(items, func(it item) members { return it.kept }) {
+		return nil, errNotJoined
+	}
+
+	joined, err := j.tryTemplate(items, j.joinWithOwnTemplate)
+	if err != nil {
+		return nil, err
+	}
+	if joined != nil {
+		return joined, nil
+	}
+
+	if slices.ContainsFunc(items, func(it item) bool { return it.alone.hasCard() }) {
+		return nil, errNotJoined
+	}
+
+	joined, err = j.tryTemplate(items, j.joinWithDigestTemplate)
+	if err != nil {
+		return nil, err
+	}
+	if joined != nil {
+		return joined, nil
+	}
+
+	return j.joinBuiltIn(key, items)
+}
+
+// A joiner renders items with one of the application's templates. It returns nil if that template does not apply.
+type joiner func([]item) (members, error)
+
+// tryTemplate returns nil if the template does not apply, fails or favors the newest item. Its only error is errTooLarge.
+func (j *job) tryTemplate(items []item, join joiner) (members, error) {
+	joined, err := join(items)
+	switch {
+	case errors.Is(err, errTooLarge):
+		return nil, err
+	case err != nil:
+		j.add(note{text: "the digest did not use a template, because of " + err.Error()})
+	case joined == nil, joined.printsNoLink():
+	case favorsNewest(items, joined, join):
+		j.add(note{text: "the digest did not use a template that shows some variables only for the newest item"})
+	default:
+		return joined, nil
+	}
+	return nil, nil
+}
+
+func (j *job) joinWithOwnTemplate(items []item) (members, error) {
+	replacesText := func(it item) bool { return it.kept.hasAny(textMembers...) }
+	if !haveOneTemplate(items) || slices.ContainsFunc(items, replacesText) {
+		return nil, nil
+	}
+
+	joined, err := j.listItems(items, j.wholeView(items))
+	if err != nil {
+		return nil, err
+	}
+	if joined == nil {
+		return nil, nil
+	}
+	return joined.with(items[len(items)-1].kept.options()), nil
+}
+
+func (j *job) joinWithDigestTemplate(items []item) (members, error) {
+	whole := j.wholeView(items)
+	own, _ := j.find(digestTemplate, j.channel, whole.Locale) // it is optional
+	if own == nil {
+		return nil, nil
+	}
+
+	joined, err := j.combine(own, "", items, whole)
+	if err != nil {
+		return nil, err
+	}
+	return items[len(items)-1].alone.options().with(joined), nil
+}
+
+// joinBuiltIn returns a list, or a mail with a section for each item. A layout can show a link or text of its item, and each
+// section then keeps its layout.
+func (j *job) joinBuiltIn(key string, items []item) (members, error) {
+	if !haveSameDetails(items, func(it item) members { return it.alone }) {
+		return nil, errNotJoined
+	}
+
+	for _, keepLayouts := range []bool{false, true} {
+		j.keepsLayouts = keepLayouts
+		joined, err := j.combine(nil, key, items, j.wholeView(items))
+		if err != nil {
+			return nil, err
+		}
+
+		joined = items[0].alone.options().with(joined)
+		isList := joined["subject"] == nil
+		if isList || showsAll(joined, items) {
+			return withSummaryMembers(joined, key, items), nil
+		}
+	}
+	return nil, errNotJoined
+}
+
+// withSummaryMembers gives a digest of plain items every member of the default summary, because a gateway may read any of them.
+func withSummaryMembers(joined members, key string, items []item) members {
+	if !arePlain(items) {
+		return joined
+	}
+
+	title := quote(cmp.Or(text(joined["subject"]), text(joined["title"])))
+	joined["subject"] = title
+	joined["title"] = title
+	joined["digest"] = digestMember(key, items)
+	return joined
+}
+
+// digestTitle returns a text such as "3 new notifications". A chosen digest starts with its category's title.
+func (j *job) digestTitle(words locale.Words, n int) string {
+	count := words.Count("digest.title", n)
+	if !j.isChosen() {
+		return count
+	}
+
+	category := cmp.Or(words.Text("category."+j.category), *j.chosenTitle)
+	if category == "" {
+		return count
+	}
+	return oneLine(category) + ": " + count
+}
+
+func (m members) hasAny(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return !payloads.IsEmpty(m[name]) })
+}
+
+func (m members) hasCopies() bool {
+	return m.hasAny("cc", "bcc") || len(summaries.CopyHeaders(m["headers"])) > 0
+}
+
+// needsOwnMessage reports whether a message has other readers, or no text that could be joined.
+func (m members) needsOwnMessage() bool {
+	if m.hasCopies() || m.hasAny("template") {
+		return true
+	}
+	return !m.hasAny(textMembers...) && !m.hasCard()
+}
+
+// canJoin predicts at scheduling whether a message can be part of a chosen digest. Only a template that lists its items can
+// join cards.
+func canJoin(rendered, kept members, listsItems bool) bool {
+	if rendered.hasCopies() || rendered.hasAny("template") || kept.hasCard() {
+		return false
+	}
+	return listsItems || !rendered.hasCard()
+}
+
+// hasCard reports whether a chat's own member has content, such as blocks or embeds, and not only options.
+func (m members) hasCard() bool {
+	for _, chat := range chatMembers {
+		for name, value := range strictjson.Members(m[chat]) {
+			isContent := value[0] == '[' || name == "text" || name == "content" || name == "markdown_text"
+			if isContent && !payloads.IsEmpty(value) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// options returns the members that a chosen digest keeps although its envelope omits them.
+func (m members) options() members {
+	options := members{}
+	for _, chat := range chatMembers {
+		own := membersOf(m[chat])
+		delete(own, "parse_mode") // texts are converted to the digest's
+		if len(own) > 0 {
+			options[chat] = own.encode()
+		}
+	}
+
+	if m.hasAny("url") {
+		options["url"] = m["url"]
+	}
+	return options
+}
+
+// details returns what a message can have only once, such as a push message's link or a mail's replyTo. Headers, the sender's
+// name and the application's own members come from the newest item instead.
+func (m members) details() members {
+	details := m.options()
+	for name, value := range m {
+		switch {
+		case payloads.IsEmpty(value), strings.HasPrefix(name, "_"):
+		case slices.Contains(textMembers, name), slices.Contains(chatMembers, name):
+		case name == "attachments", name == "headers", name == "subscription":
+		case name == "from":
+			sender := membersOf(value)
+			written := cmp.Or(text(value), text(sender["email"]), text(sender["address"]))
+			details[name] = quote(address.Canonical("EMAIL", written))
+		default:
+			details[name] = strictjson.AppendCanonical(nil, value)
+		}
+	}
+	return details
+}
+
+func haveSameDetails(items []item, of func(item) members) bool {
+	first := of(items[0]).details()
+	return !slices.ContainsFunc(items[1:], func(it item) bool {
+		return !maps.EqualFunc(first, of(it).details(), bytes.Equal)
+	})
+}
+
+// A shownWord is a word or a link in a message.
+type shownWord struct {
+	part string // "text", "html", or "" for anywhere
+	word string
+}
+
+func shownWords(m members) map[shownWord]bool {
+	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`"<>()[]|`, r) }
+	isPunctuation := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsNumber(r) }
+
+	shown := map[shownWord]bool{}
+	add := func(part, s string) {
+		for field := range strings.FieldsFuncSeq(strings.ReplaceAll(s, `\`, ""), isSeparator) {
+			if word := strings.TrimFunc(field, isPunctuation); word != "" {
+				shown[shownWord{part, word}] = true
+				shown[shownWord{"", word}] = true
+			}
+		}
+	}
+
+	add("", cmp.Or(text(m["subject"]), text(m["title"])))
+	add("text", cmp.Or(text(m["text"]), text(m["body"])))
+	if page := text(m["html"]); page != "" {
+		add("html", textOf(page))
+	}
+	add("", string(m["attachments"]))
+	for _, value := range m.details() {
+		add("", fmt.Sprint(variables(value)))
+	}
+	return shown
+}
+
+// showsAll reports whether a mail has every word of its items. A text that was derived from HTML also has the words of the
+// layout, so those may be in either part.
+func showsAll(mail members, items []item) bool {
+	shown := shownWords(mail)
+	for _, it := range items {
+		for w := range shownWords(it.alone) {
+			if w.part != "text" && !shown[w] {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// favorsNewest reports whether an item lost a word that it would have kept as the newest one. That happens if a template lists
+// .Items, but prints .Data.url only once. What a template omits for every item is its author's decision.
+func favorsNewest(items []item, joined members, join joiner) bool {
+	newest := items[len(items)-1]
+	known := shownWords(joined)
+	maps.Copy(known, shownWords(newest.alone))
+
+	for _, it := range items[:len(items)-1] {
+		lost := shownWords(it.alone)
+		maps.DeleteFunc(lost, func(w shownWord, _ bool) bool { return known[w] })
+		if len(lost) == 0 {
+			continue
+		}
+
+		last, _ := join([]item{newest, it}) // a failure shows no word
+		first, _ := join([]item{it, newest})
+		shownLast := shownWords(last)
+		shownFirst := shownWords(first)
+		for w := range lost {
+			if shownLast[w] && !shownFirst[w] {
+				return true
+			}
+		}
+	}
+	return false
+}
