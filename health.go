@@ -99,8 +99,8 @@ type Problem struct {
 //   - jobs_held needs an open circuit that is wider than one recipient, or a hold that has delayed a job for a minute.
 //   - channel_failing examines the latest 1,000 jobs, and needs three that have failed or are retrying. One is enough if it has
 //     an account error, none was sent and the channel has no other problem. It is critical from ten failed jobs that no fallback
-//     has replaced, unless they belong to fewer than five users. It ignores expiries in quiet hours, and the failures that
-//     jobs_failed never counts.
+//     has replaced, unless they failed at the chat webhooks of fewer than five users. It ignores expiries in quiet hours, and
+//     the failures that jobs_failed never counts.
 //   - The texts of circuit_open, jobs_held, failed_over and channel_failing quote the last error of an example job, with its
 //     numbers and addresses masked.
 //   - tenant_paused and tenant_limited list the 20 longest waits.

@@ -478,7 +478,7 @@ type WorkerStats struct {
 	LeaseLost              int64 // results discarded because the lease was lost
 	Recovered              int64 // expired claims that this worker recovered
 	// IsolatedFailures is the part of Failed and DeadLettered that shows no incident. It counts expiries in quiet hours or before a
-	// fallback's turn. It also counts a user's repeated failures, while fewer than five users had any in 15 minutes.
+	// fallback's turn. It also counts repeated failures of a user's chat webhooks, while fewer than five users had any in 15 minutes.
 	IsolatedFailures int64
 	// Waiting jobs are claimed but not started. Unrecorded jobs have an outcome that is not yet written.
 	Waiting, Running, Unrecorded int

@@ -27,7 +27,7 @@ func newWorkerCollector(running *running) *workerCollector {
 				"deferred (by a rate limit) or lease_lost (the result was discarded).", "outcome"),
 		recovered: desc("worker_recovered_total", "Jobs that this process recovered after another worker's lease expired."),
 		isolated: desc("worker_isolated_failures_total",
-			"Failed or dead-lettered jobs that show no incident, such as expiries in quiet hours and one user's repeated failures."),
+			"Failed or dead-lettered jobs that show no incident, such as expiries in quiet hours and one chat webhook's repeated failures."),
 		jobs: desc("worker_jobs",
 			"Jobs held by this process, by state: waiting, running or unrecorded (the result is not yet written to the database).", "state"),
 		polled:      desc("worker_poll_age_seconds", "Time since the worker last polled for due jobs."),

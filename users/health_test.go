@@ -2,6 +2,7 @@ package users_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -111,6 +112,38 @@ func TestOneFailingWebhookIsNoIncidentButManyAre(t *testing.T) {
 		c.connect("acme", id, "invalid")
 	}
 	acme.notify(news("many", team...))
+	c.run(0)
+	require.Equal(t, channelFailsForBoth, c.incidents())
+}
+
+func TestASharedProviderThatFailsForTwoUsersIsAnIncident(t *testing.T) {
+	t.Parallel()
+	a := newApp(t, users.Via{Channel: email})
+	a.answer(email, func() error { return notifyq.Permanent(errors.New("unknown sender")) })
+
+	acme := a.tenant("acme")
+	acme.put(person("ann", annMail))
+	acme.put(person("ben", "ben@example.com"))
+	for i := range 5 {
+		acme.notify(news(fmt.Sprint("notice", i), "ann", "ben"))
+	}
+
+	worker := a.startWorker()
+	require.Eventually(t, func() bool { return worker.Stats().Failed == 10 }, patience, 10*time.Millisecond)
+	assert.Zero(t, worker.Stats().IsolatedFailures)
+	require.Equal(t, channelFailsForBoth, a.incidents())
+}
+
+func TestOneWebhooksExpiriesInAnOutageAreAnIncident(t *testing.T) {
+	t.Parallel()
+	c := newChatApp(t, users.Via{Channel: chat})
+	c.setPolicy(notifyq.Policy{ExpireAfter: time.Hour})
+	c.connect("acme", "ann", "works")
+	for i := range 10 {
+		c.tenant("acme").notify(news(fmt.Sprint("notice", i), "ann"))
+	}
+
+	require.NoError(t, notifyqtest.Advance(t.Context(), c.pool, c.db.Schema, 2*time.Hour))
 	c.run(0)
 	require.Equal(t, channelFailsForBoth, c.incidents())
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +21,7 @@ type counters struct {
 // failureWindow is that of the NotifyqGivingUp alert.
 const failureWindow = 15 * time.Minute
 
-// failingUsers remembers the latest users whose jobs have failed, up to store.ManyUsers.
+// failingUsers remembers the latest users whose webhooks have failed, up to store.ManyUsers.
 type failingUsers struct {
 	mu     sync.Mutex
 	latest []userFailure // oldest first
@@ -92,7 +93,9 @@ func (c *counters) count(o *outcome) {
 		} else {
 			c.deadLettered.Add(1)
 		}
-		if o.job.User != "" && c.failing.add(store.UserKey{Tenant: o.job.Tenant, ID: o.job.User}, time.Now()) {
+
+		ownWebhook := o.job.User != "" && strings.HasPrefix(o.job.Recipient, store.WebhookDevicePrefix)
+		if ownWebhook && c.failing.add(store.UserKey{Tenant: o.job.Tenant, ID: o.job.User}, time.Now()) {
 			c.isolated.Add(1)
 		}
 	case expiredUnsent, failedByCheck:

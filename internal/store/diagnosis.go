@@ -304,7 +304,7 @@ func warnedSQL(warning string) string {
        coalesce(max(o.warning)` + filter + `, '')`
 }
 
-// ManyUsers is how many users' jobs must fail before that is an incident. Fewer can simply have broken webhooks or addresses.
+// ManyUsers is how many users' webhooks must fail before that is an incident.
 const ManyUsers = 5
 
 // Results counts a channel's recent jobs by the result of their last attempt.
@@ -312,7 +312,7 @@ type Results struct {
 	Channel                string
 	Sent, Retrying, Failed int
 	Replaced               int // the failed jobs whose fallbacks have started
-	Repeated               int // the other failed jobs that are not their user's first
+	Repeated               int // the other failures at users' webhooks, except each user's first
 	Unlinked               int // the sent jobs with WarningNoLink
 	Ignored, WrongCategory Warned
 	Refused                int       // the retrying jobs that have an account error
@@ -333,7 +333,9 @@ const supersededSQL = `(n.fallback_for is null and n.fallback_state is not disti
 // A redriven job keeps its last error, but is not retrying until it fails again.
 const retryingSQL = `q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)`
 
-const lostByUserSQL = `n.user_id is not null and o.status in ({failed}, {dead_lettered}) and not ` + supersededSQL
+// Only a webhook is the user's own. Any other failure may be that of a provider which all users share.
+const lostByUserSQL = `n.user_id is not null and starts_with(n.recipient, '` + WebhookDevicePrefix + `') and o.last_error is not null
+           and o.status in ({failed}, {dead_lettered}) and not ` + supersededSQL
 
 // A recipient that is not allowed says nothing about the channel, and neither does an expiry in quiet hours.
 var resultsTemplate = `
@@ -347,9 +349,10 @@ select n.channel, count(*) filter (where o.status = {sent}),
        ` + warnedSQL(WarningCategory) + `,
        count(*) filter (where q.refused_at is not null and ` + retryingSQL + `),
        coalesce(max(n.id::text collate "C") filter (where ` + retryingSQL + `), '` + uuid.Nil.String() + `')::uuid
-  from (select x.id, x.tenant, x.channel, x.user_id, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
+  from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from {latest} limit $2) n
   left join @notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.error_code, o.warning, o.finished_at from @notification_outcomes o where o.id = n.id offset 0) o
+  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at
+                       from @notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = {sent} or not ` + irrelevantFailureSQL + `)
    and o.reason is distinct from '` + ReasonNotAllowed + `' and not ` + expiredInQuietHoursSQL + `
  where $1::text is null or n.tenant = $1
