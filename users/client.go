@@ -161,7 +161,7 @@ func (c *Client) ForTenant(tenant string) *Client {
 // sessions can slow down until tx commits, because they must read pg_subtrans. Put many users in one notice, or commit after
 // about 50 calls.
 //
-// Transactions that change the same user can wait for each other, so change several users in the order of their IDs. Two that
+// Transactions that change the same data wait for each other, so change several users or preferences in a fixed order. Two that
 // each notify a key or group and then retract it can deadlock. One of them gets SQLSTATE 40P01, and can be retried.
 //
 // A typical Notify takes three round trips, or four in a transaction in pgx's cache_describe mode.

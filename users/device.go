@@ -130,6 +130,9 @@ select u.id, c.address
   from (select c.ref, c.address from @user_contacts c where ` + sameTokenSQL + ` order by c.registered_at desc limit 1) c
  cross join lateral (select u.id from @users u where u.ref = c.ref offset 0) u`
 
+	tokenInUseSQL = `select true from @user_contacts c where ` + sameTokenSQL + ` and c.removed_at is null`
+	awaitTokenSQL = tokenInUseSQL + ` for key share`
+
 	releaseTokenSQL = `
 update @user_contacts c set removed_at = statement_timestamp(), subscription = null where ` + sameTokenSQL + ` and c.removed_at is null`
 
@@ -215,13 +218,33 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 	})
 }
 
+// awaitRenewal waits for an open transaction that has renewed the token; see probe.
+func (c *Client) awaitRenewal(ctx context.Context, q store.Querier, token []any) error {
+	if !c.joined() {
+		return nil
+	}
+
+	var inUse bool
+	if err := c.query(ctx, q, tokenInUseSQL, token, []any{&inUse}, nil); err != nil {
+		return err
+	}
+	if !inUse {
+		return nil
+	}
+	return c.probe(ctx, q, awaitTokenSQL, token, []any{nil})
+}
+
 // releaseToken takes a token from whoever has it, and prepares it for the user id.
 func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, device *contact) error {
+	token := []any{c.tenant, string(device.channel), device.canonical}
+	if err := c.awaitRenewal(ctx, q, token); err != nil {
+		return err
+	}
+
 	if err := c.lock(ctx, q, "device", device.canonical); err != nil { // two users may register it at once
 		return err
 	}
 	var owner, address string
-	token := []any{c.tenant, string(device.channel), device.canonical}
 	if err := c.query(ctx, q, lastOwnerSQL, token, []any{&owner, &address}, nil); err != nil {
 		return err
 	}

@@ -119,15 +119,18 @@ func TestAChosenDigestLosesNothing(t *testing.T) {
 		"long list":     {sms, files{"news/sms.tmpl": `{{range .Items}}` + long + commentLink + ` {{end}}`}, "", "text", 0, 2},
 		"push link":     {push, files{"news/push.tmpl": `{{len .Items}} new{{define "url"}}` + commentLink + `{{end}}`}, "", "data", 0, 3},
 		"card": {
-			"DISCORD", files{"news/discord.tmpl": markdown + `{{define "json"}}{` + strings.Replace(card, link, commentLink, 1) + `}{{end}}`},
+			"DISCORD",
+			files{"news/discord.tmpl": markdown + `{{define "json"}}{` + strings.Replace(card, link, commentLink, 1) + `}{{end}}`},
 			"", "chatwebhook", 3, 0,
 		},
 		"link in the layout": {
-			email, files{"layout.tmpl": button, "news/email.tmpl": oneComment + `{{define "html"}}<p>Hi</p>{{end}}`},
+			email,
+			files{"layout.tmpl": button, "news/email.tmpl": oneComment + `{{define "html"}}<p>Hi</p>{{end}}`},
 			"", "html", 0, 1,
 		},
 		"only the text lists the items": {
-			email, files{"news/email.tmpl": allComments + `{{define "html"}}<a href="` + commentLink + `">Open</a>{{end}}`},
+			email,
+			files{"news/email.tmpl": allComments + `{{define "html"}}<a href="` + commentLink + `">Open</a>{{end}}`},
 			"", "html", 0, 1,
 		},
 	} {

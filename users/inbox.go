@@ -353,7 +353,7 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 		changed = 0
 		ref, err := c.lockUser(ctx, q, id)
 		if err == nil && only.args != nil {
-			if err = c.showDueForMark(ctx, q, ref); err == nil {
+			if err = c.showDue(ctx, q, ref); err == nil {
 				m.ids, err = c.ids(ctx, q, only.findSQL, append([]any{ref, m.from, uuid.Max, math.MaxInt32}, only.args...)...)
 			}
 		}

@@ -44,13 +44,21 @@ func (c *Client) lockExclusively(ctx context.Context, q store.Querier, r Retract
 	return now, oldSnapshot, err
 }
 
-// lockPart makes callers' transactions take turns at one part of a user, such as "timing". Two of them could otherwise each lock
-// some of its rows, and then need the other's. A transaction of our own makes no second call, so it does not wait here.
-func (c *Client) lockPart(ctx context.Context, q store.Querier, ref uuid.UUID, part string) error {
-	if !c.joined() {
-		return nil
+// probe runs a statement that locks rows, and releases them again.
+//
+// Reading an inbox and renewing a device lock a row without its name. A caller's transaction waits for such a row before it locks
+// the name, because the row's holder may need that next.
+func (c *Client) probe(ctx context.Context, q store.Querier, sql string, args, targets []any) error {
+	if err := c.exec(ctx, q, probeSavepointSQL); err != nil {
+		return err
 	}
-	return c.exec(ctx, q, exclusiveLockSQL, "notifyq user\n"+c.prefix+"\n"+ref.String()+"\n"+part)
+	if err := c.query(ctx, q, sql, args, targets, nil); err != nil {
+		return err
+	}
+	if err := c.exec(ctx, q, undoProbeSavepointSQL); err != nil {
+		return err
+	}
+	return c.exec(ctx, q, releaseProbeSavepointSQL)
 }
 
 // checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.

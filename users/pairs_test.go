@@ -125,10 +125,12 @@ func writesOfUsers() []joinedWrite {
 		{"Retract new key", func(c *caller) error { return errorOf(c.Retract(c.ctx, Retraction{Key: "new"})) }},
 		{"Retract old key", func(c *caller) error { return errorOf(c.Retract(c.ctx, Retraction{Key: "due"})) }},
 		{"Retract group", func(c *caller) error { return errorOf(c.Retract(c.ctx, Retraction{Group: "thread"})) }},
+		{"Inbox", func(c *caller) error { return errorOf(c.Inbox(c.ctx, "ann", InboxParams{})) }},
 		{"Mark shown item", func(c *caller) error { return errorOf(c.Mark(c.ctx, "ann", Read, Selection{Key: "shown"})) }},
 		{"Mark due item", func(c *caller) error { return errorOf(c.Mark(c.ctx, "ann", Read, Selection{Key: "due"})) }},
 		{"AddDevice new", func(c *caller) error { return c.AddDevice(c.ctx, "ann", phone(c.own("new"))) }},
 		{"AddDevice unchanged", func(c *caller) error { return c.AddDevice(c.ctx, "ann", phone("old")) }},
+		{"AddDevice changed", func(c *caller) error { return c.AddDevice(c.ctx, "ann", Device{Channel: "PUSH.ios", Token: "old"}) }},
 		{"RemoveDevice", func(c *caller) error { return c.RemoveDevice(c.ctx, "ann", phone("old")) }},
 		{"SetCategory", func(c *caller) error {
 			return c.all.SetCategory(c.ctx, "added", Category{Via: []Via{{Channel: email}}})
@@ -138,6 +140,9 @@ func writesOfUsers() []joinedWrite {
 		{"SetTiming own setting", func(c *caller) error {
 			changes := []Timing{frequencyOf(Daily), {QuietHours: &QuietHours{From: "22:00", Until: "07:00"}}}
 			return errorOf(c.SetTiming(c.ctx, "ann", changes[c.side]))
+		}},
+		{"SetPreferences one channel", func(c *caller) error {
+			return errorOf(c.SetPreferences(c.ctx, "ann", Preference{Category: "news", Channel: email}))
 		}},
 		{"SetPreferences own channel", func(c *caller) error {
 			channels := []notifyq.Channel{email, sms}
@@ -195,7 +200,7 @@ func ignoreNotFound(err error) error {
 func TestThePairsCoverEveryWrite(t *testing.T) {
 	t.Parallel()
 	const (
-		reads      = "Categories Devices Explain Get Inbox List Preferences PreferencesURL Timing Token "
+		reads      = "Categories Devices Explain Get List Preferences PreferencesURL Timing Token "
 		cannotJoin = "Attach Erase Export ForTenant Handler In InSQL PruneNotices RemoveDeadDevices Run "
 		ofNoUser   = "Client.PublishTx Client.WakeTx"
 	)
@@ -309,6 +314,11 @@ func TestSystemTheSameTwoCallsNeverDeadlock(t *testing.T) {
 		"Notify own key, then Retract group",
 		"Notify replacing, then Retract group",
 	}
+	// Their first calls differ, and must not wait for each other; see TestDifferentChoicesAndItemsOfAUserDoNotWait.
+	overwritesTheOthersChoice := []string{
+		"SetPreferences own channel, then SetPreferences category",
+		"SetPreferences own channel, then Put",
+	}
 
 	for _, first := range joinedWrites() {
 		in := s.interleave(first)
@@ -320,7 +330,7 @@ func TestSystemTheSameTwoCallsNeverDeadlock(t *testing.T) {
 				}
 
 				err := in.try(side, second)
-				if slices.Contains(retractsWhatBothNotified, pair) {
+				if slices.Contains(retractsWhatBothNotified, pair) || err != nil && slices.Contains(overwritesTheOthersChoice, pair) {
 					assert.True(t, store.MayRepeat(err), "%s: %v", pair, err)
 				} else if err != nil {
 					t.Errorf("%s: %v", pair, err)
@@ -332,6 +342,51 @@ func TestSystemTheSameTwoCallsNeverDeadlock(t *testing.T) {
 		}
 		require.NoError(t, in.end(), first.name)
 	}
+}
+
+// A wait would be a deadlock for transactions that change several users in opposite orders.
+func TestDifferentChoicesAndItemsOfAUserDoNotWait(t *testing.T) {
+	t.Parallel()
+	s := newBusySite(t)
+	open, other := s.caller(0), s.caller(1)
+
+	require.NoError(t, errorOf(open.Mark(s.ctx, "ann", Read, Selection{Key: "due"})))
+	open.requireNoWait("another item", func() error { return errorOf(other.Mark(s.ctx, "ann", Read, Selection{Key: "shown"})) })
+
+	open.choose(email, false)
+	for _, p := range []Preference{{Category: "other", Channel: email}, {Category: "news", Channel: sms}} {
+		open.requireNoWait("another choice", func() error { return errorOf(other.SetPreferences(s.ctx, "ann", p)) })
+	}
+}
+
+func TestBothReadTheInboxAndThenRetractAGroupOfSeveralUsers(t *testing.T) {
+	t.Parallel()
+	s := newBusySite(t)
+	require.NoError(t, s.Put(s.ctx, User{ID: "ben"}))
+
+	n := headlineFor("meeting", "ann")
+	n.To = []string{"ann", "ben"}
+	n.Group = "meetings"
+	n.SendAt = time.Now().Add(time.Hour)
+	require.NoError(t, errorOf(s.Notify(s.ctx, n)))
+	require.NoError(t, notifyqtest.Advance(s.ctx, s.db.Pool, s.db.Schema, 2*time.Hour))
+
+	retract := joinedWrite{"Retract", func(c *caller) error { return errorOf(c.Retract(c.ctx, Retraction{Group: n.Group})) }}
+	for _, id := range n.To {
+		in := s.interleave(joinedWrite{"Inbox", func(c *caller) error { return errorOf(c.Inbox(c.ctx, id, InboxParams{})) }})
+		require.NoError(t, in.try(1, retract), id)
+	}
+}
+
+func TestAFailedCheckForWarningsLeavesTheTransactionUsable(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Via{Channel: email})
+	s.caller(0).run(s.qualify(`lock table @tenant_limits`))
+
+	c := s.caller(1)
+	c.run(`set local lock_timeout = '10ms'`)
+	require.NoError(t, c.all.SetCategory(s.ctx, "quiet", Category{Via: []Via{{Channel: sms, OfferQuietHours: true}}}))
+	require.NoError(t, c.tx.Commit(s.ctx))
 }
 
 func TestSystemANoticeWaitsOnlyForItsKeyOrGroup(t *testing.T) {

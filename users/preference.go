@@ -445,9 +445,6 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 		if err != nil {
 			return err
 		}
-		if err := c.lockPart(ctx, q, ref, "preferences"); err != nil {
-			return err
-		}
 		if source != fromAPI { // two tabs that each turn off one of the last two channels must see each other
 			if err := c.lock(ctx, q, "preferences "+ref.String()); err != nil {
 				return err

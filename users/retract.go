@@ -28,7 +28,8 @@ type Retracted struct {
 	// Items counts the inbox items that were removed, including archived and scheduled ones.
 	Items int `json:"items"`
 	// Cancelled counts the pending jobs, without their fallbacks. InFlight counts the claimed jobs, fallbacks and digests, whose
-	// current attempt may still send the notices.
+	// current attempt may still send the notices. In a caller's transaction, it also counts a digest that is due, because a worker
+	// can claim that before the commit.
 	Cancelled int `json:"cancelled"`
 	InFlight  int `json:"inFlight"`
 	// Warning is set, and logged, if nothing was found or if a group may have items that cannot be found.
@@ -116,7 +117,50 @@ update @user_notices n set group_name = $2::text from found f
 select true from @user_notices n where n.tenant = $1 and n.content is not null and n.group_name is null limit 1`
 )
 
+const (
+	// A reader locks the items that it shows or expires.
+	changingItemsSQL = `
+select f.ref, f.key
+  from (select n.tenant, n.ref, n.key,
+               n.scheduled_content is not null and n.created_at <= statement_timestamp() or ` + isExpiredSQL + ` as changing`
+	firstLockedSQL = ` offset 0) f
+  left join lateral (select n.ref from @user_notices n where f.changing and n.tenant = f.tenant and n.ref = f.ref and n.key = f.key
+                        for key share skip locked) free on true
+ where f.changing and free.ref is null limit 1`
+
+	lockedItemOfKeySQL   = changingItemsSQL + ofKeySQL + firstLockedSQL
+	lockedItemOfGroupSQL = changingItemsSQL + ofGroupSQL + firstLockedSQL
+	awaitItemSQL         = `select true from @user_notices n where n.tenant = $1 and n.ref = $2::uuid and n.key = $3 for key share`
+)
+
+// awaitReader waits for an open transaction that has shown or expired one of the items; see probe. It holds none of the other
+// items meanwhile.
+func (c *Client) awaitReader(ctx context.Context, q store.Querier, r Retraction) error {
+	if !c.joined() {
+		return nil
+	}
+
+	sql := lockedItemOfKeySQL
+	if r.Group != "" {
+		sql = lockedItemOfGroupSQL
+	}
+
+	var ref uuid.UUID
+	var key string
+	if err := c.probe(ctx, q, sql, []any{c.tenant, cmp.Or(r.Group, r.Key)}, []any{&ref, &key}); err != nil {
+		return err
+	}
+	if ref == uuid.Nil {
+		return nil
+	}
+	return c.probe(ctx, q, awaitItemSQL, []any{c.tenant, ref, key}, []any{nil})
+}
+
 func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (done Retracted, err error) {
+	if err := c.awaitReader(ctx, q, r); err != nil {
+		return done, err
+	}
+
 	name := r.Key
 	clearSQL := retractKeySQL
 	noticesSQL := noticesOfKeySQL
@@ -192,18 +236,20 @@ func retractWarning(r Retraction, notices int, ungrouped bool) (text string) {
 }
 
 const (
-	// No worker may claim a waiting digest before the retraction commits. The lock is shared with retractions of its other items.
+	// No worker can claim these digests before the retraction commits. The lock is shared with retractions of their other items.
 	holdDigestsSQL = `
-select true
+select q.id
   from (select distinct j.digest_id from unnest($1::text[]::uuid[]) x (id)
          cross join lateral (select j.digest_id from @notifications j where j.id = x.id offset 0) j order by 1) d
- cross join lateral (select q.id from @notification_queue q where q.id = d.digest_id and q.status + 0 = 0 for share) q`
+ cross join lateral (select q.id from @notification_queue q where q.id = d.digest_id and q.status + 0 = 0 for share skip locked) q`
 
+	// $2 has the held digests. Any other can be claimed once it is due, such as a part of one that was just split.
 	inFlightSQL = `
 select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
- cross join lateral (select array[j.id, j.digest_id] || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids
+ cross join lateral (select j.digest_id, array[j.id, j.digest_id] || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids
                        from @notifications j where j.id = x.id offset 0) j
- cross join lateral (select q.id from @notification_queue q where q.id = any(j.ids) and q.status + 0 = 1 offset 0) q`
+ cross join lateral (select q.id, q.status, q.next_attempt_at from @notification_queue q where q.id = any(j.ids) offset 0) q
+ where q.status = 1 or q.id = j.digest_id and q.next_attempt_at <= statement_timestamp() and q.id <> all($2::text[]::uuid[])`
 )
 
 // cancelJobs cancels the jobs that a statement finds, and returns them.
@@ -226,10 +272,16 @@ func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracte
 		return nil, err
 	}
 	all := append(jobs[false], jobs[true]...)
-	if err := c.exec(ctx, q, holdDigestsSQL, all.Strings()); err != nil {
-		return nil, err
+
+	// A caller's transaction would delay the digests' other items, and could deadlock when it cancels their group.
+	var held uuid.UUIDs
+	if !c.joined() {
+		held, err = c.ids(ctx, q, holdDigestsSQL, all.Strings())
+		if err != nil {
+			return nil, err
+		}
 	}
-	return all, c.query(ctx, q, inFlightSQL, []any{all.Strings()}, []any{&done.InFlight}, nil)
+	return all, c.query(ctx, q, inFlightSQL, []any{all.Strings(), held.Strings()}, []any{&done.InFlight}, nil)
 }
 
 // ids runs a statement that returns one column of IDs.

@@ -17,6 +17,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 )
@@ -125,21 +126,26 @@ func TestSystemADigestThatIsBeingSentCountsAsInFlight(t *testing.T) {
 	}
 }
 
-func TestSystemAnOpenRetractionKeepsADigestFromBeingClaimed(t *testing.T) {
+func TestSystemAnOpenRetractionCountsADueDigestWithoutLockingIt(t *testing.T) {
 	t.Parallel()
 	a := newApp(t, users.Via{Channel: email, Digest: time.Minute})
 	a.put(person("ann", annMail))
 	a.answer(email, func() error { return notifyq.RetryAfter(errors.New("busy"), time.Hour) })
-	a.notify(news("a", "ann"))
-	a.notify(news("b", "ann"))
+	for _, key := range []string{"a", "b", "c"} {
+		a.notify(grouped("thread", key, "ann"))
+	}
 	require.Len(t, a.run(2*time.Minute), 1)
+	require.NoError(t, notifyqtest.Advance(t.Context(), a.pool, a.db.Schema, 2*time.Hour))
+	require.Zero(t, a.retract("c").InFlight, "no worker can claim the digest during the call")
 
-	require.Zero(t, a.in(a.impatient()).retract("a").InFlight)
-	require.Zero(t, a.in(a.impatient()).retract("b").InFlight)
+	first, second := a.impatient(), a.impatient()
+	assert.Equal(t, 1, a.in(first).retract("a").InFlight, "a worker can claim the digest before the commit")
+	assert.Equal(t, 1, a.in(second).retract("b").InFlight)
 
-	claimable, err := a.pool.Exec(t.Context(), "select from "+a.db.Schema+".notification_queue for update skip locked")
+	done, err := a.queue.Group("thread").CancelTx(t.Context(), second, op)
 	require.NoError(t, err)
-	require.Zero(t, claimable.RowsAffected())
+	require.Equal(t, 1, done.Cancelled)
+	require.Equal(t, 1, a.retract("c").InFlight, "a locked digest may be one that is being claimed")
 }
 
 func TestSystemARetractedJobGetsNoFurtherAttempt(t *testing.T) {

@@ -64,7 +64,9 @@ type dueItem struct {
 	expired               bool
 }
 
-func (c *Client) dueItems(ctx context.Context, q store.Querier, refs ...uuid.UUID) ([]dueItem, error) {
+// showDue moves the due items of users in any tenants to their inboxes, and drops those that have expired or whose channel is
+// off. q is the pool or a transaction. In a read-only transaction, the items stay hidden.
+func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID) error {
 	var due []dueItem
 	var item dueItem
 	targets := []any{&item.tenant, &item.ref, &item.key, &item.category, &item.resumedAt, &item.expired}
@@ -72,29 +74,6 @@ func (c *Client) dueItems(ctx context.Context, q store.Querier, refs ...uuid.UUI
 		due = append(due, item)
 		return nil
 	})
-	return due, err
-}
-
-// showDueForMark waits for another caller's Mark that is showing the items. showDue alone would skip them, and leave them unmarked.
-func (c *Client) showDueForMark(ctx context.Context, q store.Querier, ref uuid.UUID) error {
-	due, err := c.dueItems(ctx, q, ref)
-	if err != nil {
-		return err
-	}
-	if len(due) == 0 {
-		return nil
-	}
-
-	if err := c.lockPart(ctx, q, ref, "due items"); err != nil {
-		return err
-	}
-	return c.showDue(ctx, q, ref)
-}
-
-// showDue moves the due items of users in any tenants to their inboxes, and drops those that have expired or whose channel is
-// off. q is the pool or a transaction. In a read-only transaction, the items stay hidden.
-func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID) error {
-	due, err := c.dueItems(ctx, q, refs...)
 	if err != nil || len(due) == 0 {
 		return err
 	}

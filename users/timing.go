@@ -244,8 +244,9 @@ func (c *Client) lockForTiming(ctx context.Context, q store.Querier, id string) 
 		return uuid.Nil, err
 	}
 
+	// Callers' transactions take turns, or each could lock one setting and then need the other's. Our own do not wait for them.
 	if c.joined() {
-		return ref, c.lockPart(ctx, q, ref, "timing")
+		return ref, c.exec(ctx, q, exclusiveLockSQL, "notifyq timing\n"+c.prefix+"\n"+ref.String())
 	}
 	// A call writes only what differs, so two at once would store a mix of their choices.
 	return ref, c.lock(ctx, q, "timing", ref.String())

@@ -81,8 +81,9 @@ func (c *Client) warnOfWaits(ctx context.Context, action string, names ...string
 		defer cancel()
 	}
 
+	// The savepoint keeps a failure, such as a missing privilege, from ending the caller's transaction.
 	var found []string
-	err := c.read(ctx, action, func(q store.Querier) (err error) {
+	err := c.atomically(ctx, action, func(q store.Querier) (err error) {
 		found, err = diagnose.Reader{Store: c.core.Store}.WaitWarnings(ctx, q, diagnose.Waits{Categories: names})
 		return err
 	})

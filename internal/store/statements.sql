@@ -7638,7 +7638,8 @@ select n.channel, count(*) filter (where o.status = 2),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        count(*) filter (where o.status in (3, 4)),
        count(*) filter (where o.status in (3, 4) and (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
-       array_agg(n.tenant || chr(10) || n.user_id) filter (where n.user_id is not null and o.status in (3, 4) and not (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
+       array_agg(n.tenant || chr(10) || n.user_id) filter (where n.user_id is not null and starts_with(n.recipient, 'webhook-') and o.last_error is not null
+           and o.status in (3, 4) and not (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
        count(*) filter (where strpos(o.warning, 'the unsubscribe placeholder was sent as text, because no policy enables links for this job') > 0),
        count(*) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
        coalesce(max(o.warning) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), ''),
@@ -7646,9 +7647,10 @@ select n.channel, count(*) filter (where o.status = 2),
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
-  from (select x.id, x.tenant, x.channel, x.user_id, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
+  from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where (x.tenant, x.id) < ($1, 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid) and x.tenant >= $1 and x.tenant <> '' order by x.tenant desc, x.id desc limit $2) n
   left join "notifyq".notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.error_code, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
+  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at
+                       from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
    and o.reason is distinct from 'not_allowed' and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
@@ -7660,7 +7662,8 @@ select n.channel, count(*) filter (where o.status = 2),
        count(*) filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        count(*) filter (where o.status in (3, 4)),
        count(*) filter (where o.status in (3, 4) and (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
-       array_agg(n.tenant || chr(10) || n.user_id) filter (where n.user_id is not null and o.status in (3, 4) and not (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
+       array_agg(n.tenant || chr(10) || n.user_id) filter (where n.user_id is not null and starts_with(n.recipient, 'webhook-') and o.last_error is not null
+           and o.status in (3, 4) and not (n.fallback_for is null and n.fallback_state is not distinct from 'started')),
        count(*) filter (where strpos(o.warning, 'the unsubscribe placeholder was sent as text, because no policy enables links for this job') > 0),
        count(*) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), coalesce(max(n.id::text collate "C") filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), '00000000-0000-0000-0000-000000000000')::uuid,
        coalesce(max(o.warning) filter (where o.warning ~ 'the provider ignored payload members: [^;]* [(]did you mean '), ''),
@@ -7668,9 +7671,10 @@ select n.channel, count(*) filter (where o.status = 2),
        coalesce(max(o.warning) filter (where o.warning ~ 'because category names are case-sensitive[^;]* [(]did you mean '), ''),
        count(*) filter (where q.refused_at is not null and q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)),
        coalesce(max(n.id::text collate "C") filter (where q.last_error is not null and (q.redrive_count = 0 or q.attempt_count > q.status)), '00000000-0000-0000-0000-000000000000')::uuid
-  from (select x.id, x.tenant, x.channel, x.user_id, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
+  from (select x.id, x.tenant, x.channel, x.user_id, x.recipient, x.withdrawn, x.fallback_for, x.fallback_state from "notifyq".notifications x where x.id < 'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid order by x.id desc limit $2) n
   left join "notifyq".notification_queue q on q.id = any(array[n.id])
-  left join lateral (select o.status, o.reason, o.error_code, o.warning, o.finished_at from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
+  left join lateral (select o.status, o.reason, o.error_code, o.last_error, o.warning, o.finished_at
+                       from "notifyq".notification_outcomes o where o.id = n.id offset 0) o
     on o.finished_at > statement_timestamp() - $3::bigint * interval '1 microsecond' and (o.status = 2 or not (n.withdrawn is not null
        or n.fallback_for is not null and n.fallback_state is distinct from 'started' and o.reason is not distinct from 'expired'))
    and o.reason is distinct from 'not_allowed' and not (o.reason = 'expired' and o.error_code in ('quiet_hours', 'user_timing')) is true
@@ -9274,6 +9278,13 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
       offset 0) u on true
   left join lateral (select * from "notifyq".user_notices n where n.tenant = u.tenant and n.ref = u.ref and n.key = $3 offset 0) n on true;
 
+-- name: users.awaitItemSQL
+select true from "notifyq".user_notices n where n.tenant = $1 and n.ref = $2::uuid and n.key = $3 for key share;
+
+-- name: users.awaitTokenSQL
+select true from "notifyq".user_contacts c where c.canonical = $3 and c.tenant || '' = $1 and c.device::int = 1
+   and split_part(c.channel, '.', 1) = split_part($2::text, '.', 1) and c.removed_at is null for key share;
+
 -- name: users.categoriesSQL
 select c.name, c.definition::text from "notifyq".user_categories c order by c.name;
 
@@ -9441,10 +9452,10 @@ union all
 order by 1 desc limit $3;
 
 -- name: users.holdDigestsSQL
-select true
+select q.id
   from (select distinct j.digest_id from unnest($1::text[]::uuid[]) x (id)
          cross join lateral (select j.digest_id from "notifyq".notifications j where j.id = x.id offset 0) j order by 1) d
- cross join lateral (select q.id from "notifyq".notification_queue q where q.id = d.digest_id and q.status + 0 = 0 for share) q;
+ cross join lateral (select q.id from "notifyq".notification_queue q where q.id = d.digest_id and q.status + 0 = 0 for share skip locked) q;
 
 -- name: users.importPreferencesSQL
 insert into "notifyq".user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
@@ -9461,9 +9472,10 @@ returning 1;
 
 -- name: users.inFlightSQL
 select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
- cross join lateral (select array[j.id, j.digest_id] || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids
+ cross join lateral (select j.digest_id, array[j.id, j.digest_id] || coalesce(j.shared_fallbacks, array[j.fallback_id]) as ids
                        from "notifyq".notifications j where j.id = x.id offset 0) j
- cross join lateral (select q.id from "notifyq".notification_queue q where q.id = any(j.ids) and q.status + 0 = 1 offset 0) q;
+ cross join lateral (select q.id, q.status, q.next_attempt_at from "notifyq".notification_queue q where q.id = any(j.ids) offset 0) q
+ where q.status = 1 or q.id = j.digest_id and q.next_attempt_at <= statement_timestamp() and q.id <> all($2::text[]::uuid[]);
 
 -- name: users.inboxRoomSQL
 select coalesce("notifyq".cap_room($1::text, 'inboxItems'), 0);
@@ -9578,6 +9590,22 @@ select pg_advisory_xact_lock(hashtextextended($1::text, 0))::text;
 
 -- name: users.lockUserSQL
 select u.ref from "notifyq".users u where u.tenant = $1 and u.id = $2 and not u.erasing for key share;
+
+-- name: users.lockedItemOfGroupSQL
+select f.ref, f.key
+  from (select n.tenant, n.ref, n.key,
+               n.scheduled_content is not null and n.created_at <= statement_timestamp() or n.expires_at <= statement_timestamp() and coalesce(n.content, n.scheduled_content) is not null as changing from "notifyq".user_notices n where n.group_name = any(array[$2::text]) and n.tenant = $1 and n.group_name <> '' order by n.group_name offset 0) f
+  left join lateral (select n.ref from "notifyq".user_notices n where f.changing and n.tenant = f.tenant and n.ref = f.ref and n.key = f.key
+                        for key share skip locked) free on true
+ where f.changing and free.ref is null limit 1;
+
+-- name: users.lockedItemOfKeySQL
+select f.ref, f.key
+  from (select n.tenant, n.ref, n.key,
+               n.scheduled_content is not null and n.created_at <= statement_timestamp() or n.expires_at <= statement_timestamp() and coalesce(n.content, n.scheduled_content) is not null as changing from "notifyq".user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key offset 0) f
+  left join lateral (select n.ref from "notifyq".user_notices n where f.changing and n.tenant = f.tenant and n.ref = f.ref and n.key = f.key
+                        for key share skip locked) free on true
+ where f.changing and free.ref is null limit 1;
 
 -- name: users.markIDsSQL
 with changed as (
@@ -9966,6 +9994,10 @@ select t.ref, t.category, t.channel, coalesce(t.frequency, ''), coalesce(t.quiet
   from unnest($2::text[], $3::text[]) u (tenant, ref)
  cross join lateral (select * from "notifyq".user_timings t where t.tenant = u.tenant and t.ref = u.ref::uuid offset 0) t
  where $1::text = '*' or t.category in ('', $1::text);
+
+-- name: users.tokenInUseSQL
+select true from "notifyq".user_contacts c where c.canonical = $3 and c.tenant || '' = $1 and c.device::int = 1
+   and split_part(c.channel, '.', 1) = split_part($2::text, '.', 1) and c.removed_at is null;
 
 -- name: users.turnCategoryOnSQL
 update "notifyq".user_preferences p set category_off_at = null, category_off_source = null
