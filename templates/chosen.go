@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -127,7 +126,7 @@ func (j *job) joinInFull(key string, items []item) (members, error) {
 // A joiner renders items with one of the application's templates. It returns nil if that template does not apply.
 type joiner func([]item) (members, error)
 
-// tryTemplate returns nil if the template does not apply, fails or favors the newest item. Its only error is errTooLarge.
+// tryTemplate returns nil if the template does not apply, fails or favors some items. Its only error is errTooLarge.
 func (j *job) tryTemplate(items []item, join joiner) (members, error) {
 	joined, err := join(items)
 	switch {
@@ -136,8 +135,8 @@ func (j *job) tryTemplate(items []item, join joiner) (members, error) {
 	case err != nil:
 		j.add(note{text: "the digest did not use a template, because of " + err.Error()})
 	case joined == nil, joined.printsNoLink():
-	case favorsNewest(items, joined, join):
-		j.add(note{text: "the digest did not use a template that shows some variables only for the newest item"})
+	case favorsSome(items, joined, join):
+		j.add(note{text: "the digest did not use a template that shows a variable only for some items"})
 	default:
 		return joined, nil
 	}
@@ -181,7 +180,16 @@ func (j *job) joinBuiltIn(key string, items []item) (members, error) {
 		return nil, errNotJoined
 	}
 
+	withLayouts := 0
+	for _, it := range items {
+		withLayouts += len(it.alone["text"]) + len(it.alone["html"])
+	}
+
 	for _, keepLayouts := range []bool{false, true} {
+		if keepLayouts && withLayouts > maxJoinedBytes { // rendering them would take seconds
+			return nil, errTooLarge
+		}
+
 		j.keepsLayouts = keepLayouts
 		joined, err := j.combine(nil, key, items, j.wholeView(items))
 		if err != nil {
@@ -235,6 +243,11 @@ func (m members) hasCopies() bool {
 // needsOwnMessage reports whether a message has other readers, or no text that could be joined.
 func (m members) needsOwnMessage() bool {
 	if m.hasCopies() || m.hasAny("template") {
+		return true
+	}
+
+	isStructured := func(name string) bool { return m.hasAny(name) && text(m[name]) == "" } // for a gateway
+	if slices.ContainsFunc(textMembers, isStructured) {
 		return true
 	}
 	return !m.hasAny(textMembers...) && !m.hasCard()
@@ -313,7 +326,9 @@ type shownWord struct {
 }
 
 func shownWords(m members) map[shownWord]bool {
-	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`"<>()[]|`, r) }
+	isSeparator := func(r rune) bool {
+		return unicode.IsSpace(r) || strings.ContainsRune(`"<>()[]|、。，：「」（）`, r)
+	}
 	isPunctuation := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsNumber(r) }
 
 	shown := map[shownWord]bool{}
@@ -333,9 +348,27 @@ func shownWords(m members) map[shownWord]bool {
 	}
 	add("", string(m["attachments"]))
 	for _, value := range m.details() {
-		add("", fmt.Sprint(variables(value)))
+		add("", valuesOf(value))
 	}
 	return shown
+}
+
+// valuesOf returns the strings and numbers of a JSON value, separated by spaces.
+func valuesOf(value []byte) string {
+	var values []string
+	switch value[0] {
+	case '{':
+		for _, member := range strictjson.Members(value) {
+			values = append(values, valuesOf(member))
+		}
+	case '[':
+		for _, element := range strictjson.Elements(value) {
+			values = append(values, valuesOf(element))
+		}
+	default:
+		return cmp.Or(text(value), string(value))
+	}
+	return strings.Join(values, " ")
 }
 
 // showsAll reports whether a mail has every word of its items. A text that was derived from HTML also has the words of the
@@ -352,26 +385,34 @@ func showsAll(mail members, items []item) bool {
 	return true
 }
 
-// favorsNewest reports whether an item lost a word that it would have kept as the newest one. That happens if a template lists
-// .Items, but prints .Data.url only once. What a template omits for every item is its author's decision.
-func favorsNewest(items []item, joined members, join joiner) bool {
-	newest := items[len(items)-1]
-	known := shownWords(joined)
-	maps.Copy(known, shownWords(newest.alone))
+// favorsSome reports whether an item lost a word that it would have kept in another position. That happens if a template lists
+// .Items, but prints .Data.url only once, or stops after five items. What it omits for every item is its author's decision.
+func favorsSome(items []item, joined members, join joiner) bool {
+	shownTwice := func(it item) map[shownWord]bool {
+		other := it
+		other.view = new(*it.view)      // joining rewrites each view
+		m, _ := join([]item{it, other}) // a failure shows no word
+		return shownWords(m)
+	}
 
-	for _, it := range items[:len(items)-1] {
+	known := shownWords(joined)
+	var oldest, newest map[shownWord]bool
+	for _, it := range items {
 		lost := shownWords(it.alone)
 		maps.DeleteFunc(lost, func(w shownWord, _ bool) bool { return known[w] })
 		if len(lost) == 0 {
 			continue
 		}
 
-		last, _ := join([]item{newest, it}) // a failure shows no word
-		first, _ := join([]item{it, newest})
-		shownLast := shownWords(last)
-		shownFirst := shownWords(first)
+		if oldest == nil {
+			oldest = shownTwice(items[0])
+			newest = shownTwice(items[len(items)-1])
+		}
+
+		shown := shownTwice(it)
 		for w := range lost {
-			if shownLast[w] && !shownFirst[w] {
+			isTemplates := oldest[w] && newest[w] // such as the count "2"
+			if shown[w] && !isTemplates {
 				return true
 			}
 		}

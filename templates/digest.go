@@ -428,7 +428,12 @@ func (j *job) renderItem(it *item, most lengths) (err error) {
 	if body == "" && j.isChosen() { // the template "digest" may print only texts
 		body = textOf(text(m["html"]))
 	}
-	it.view.show(cmp.Or(text(m["subject"]), text(m["title"])), body, text(m["html"]))
+
+	subject := cmp.Or(text(m["subject"]), text(m["title"]))
+	if j.isChosen() && j.limitsOf(it.file, m) == size.Push { // one payload may serve several channels
+		subject = cmp.Or(text(m["title"]), subject)
+	}
+	it.view.show(subject, body, text(m["html"]))
 	return nil
 }
 
@@ -471,7 +476,8 @@ func (it item) isMarkdown() bool { return it.file != nil && it.file.markup == ma
 func (it item) convert(to dialect) {
 	from, known := it.dialect()
 	texts := []*escaped{&it.view.Subject, &it.view.Text}
-	if it.isMarkdown() {
+	hasPlainTitle := it.file == nil && known && it.view.job.isChosen() // its parse_mode applies only to its text
+	if it.isMarkdown() || hasPlainTitle {
 		it.view.Subject, texts = escaped(it.view.chat.escape(to.markup, string(it.view.Subject))), texts[1:]
 	}
 	if from == to || !known && to.mode == "" { // the channel would have read a plain payload as markup too

@@ -11,19 +11,32 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
+// maxSearchedBytes keeps a split within the hook's timeout, because the search for parts renders each item about ten times.
+const maxSearchedBytes = 1 << 20
+
 // A splitter refers to items by their indexes in the digest.
 type splitter struct {
 	job    job // before any rendering
 	digest *notifyq.Delivery
+	sizes  []int // of each item's own message, if the digest is chosen
 }
 
 // parts returns the items of each message. Those that cannot be rendered form the last part, which will wait for its template.
 func (s *splitter) parts() [][]uuid.UUID {
 	ready, alone, waiting := s.classify()
 
+	// A large digest is divided without a search. Each part is split again in its own attempt, if necessary.
+	nextPart := s.longestPart
+	if s.searchablePart(ready) < len(ready) {
+		nextPart = s.searchablePart
+		if len(ready) < len(s.digest.Items) { // the other items may be the only obstacle
+			nextPart = func(items []int) int { return len(items) }
+		}
+	}
+
 	var parts [][]uuid.UUID
 	for len(ready) > 0 {
-		n := s.longestPart(ready)
+		n := nextPart(ready)
 		parts = append(parts, s.ids(ready[:n]...))
 		ready = ready[n:]
 	}
@@ -38,6 +51,8 @@ func (s *splitter) parts() [][]uuid.UUID {
 
 // classify renders each item. In ready, the items that are most likely to share a message are next to each other.
 func (s *splitter) classify() (ready, alone, waiting []int) {
+	s.sizes = make([]int, len(s.digest.Items))
+
 	var kinds []string
 	byKind := map[string][]int{}
 	for i := range s.digest.Items {
@@ -62,10 +77,10 @@ func (s *splitter) classify() (ready, alone, waiting []int) {
 }
 
 func (s *splitter) kindOf(i int) (kind string, needsOwnMessage bool, err error) {
+	stored, _ := parsePayload(s.digest.Items[i].Payload) // a plain item has no name
 	if !s.job.isChosen() {
-		m, _ := parsePayload(s.digest.Items[i].Payload) // a plain item has no name
-		_, err := s.render(i, i)                        // a broken template "digest" must not cause a message for each item
-		return m.name, false, err
+		_, err := s.render(i, i) // a broken template "digest" must not cause a message for each item
+		return stored.name, false, err
 	}
 
 	payload, err := s.render(i)
@@ -73,8 +88,25 @@ func (s *splitter) kindOf(i int) (kind string, needsOwnMessage bool, err error) 
 		return "", false, err
 	}
 
+	s.sizes[i] = len(payload)
+
 	m := membersOf(payload)
+	if m.hasCard() { // only their own template can join cards
+		return stored.name, m.needsOwnMessage(), nil
+	}
 	return string(m.details().encode()), m.needsOwnMessage(), nil
+}
+
+// searchablePart returns how many leading items are within maxSearchedBytes. A larger item is a part of its own.
+func (s *splitter) searchablePart(items []int) int {
+	total := 0
+	for n, i := range items {
+		total += s.sizes[i]
+		if total > maxSearchedBytes {
+			return max(n, 1)
+		}
+	}
+	return len(items)
 }
 
 // longestPart returns how many leading items form one message, and at least 1. It starts small, because parts usually are.

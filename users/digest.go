@@ -64,6 +64,10 @@ func joinPlainItems(ctx context.Context, d *notifyq.Delivery) error {
 	if err != nil {
 		return err
 	}
+	if digest.HasTemplates(summary) { // the hook has rendered them
+		return nil
+	}
+
 	joined, _, err := sample.Display(plainTemplates(), &sample.Job{
 		Channel:     string(d.Channel),
 		Link:        d.UnsubscribeURL,
@@ -94,6 +98,8 @@ type object map[string][]byte
 
 func membersOf(payload []byte) object { return maps.Collect(strictjson.Members(payload)) }
 
+func (o object) hasObject(name string) bool { return bytes.HasPrefix(o[name], []byte("{")) }
+
 // text returns "" unless the member is a string.
 func (o object) text(name string) string {
 	if !bytes.HasPrefix(o[name], []byte(`"`)) {
@@ -105,7 +111,12 @@ func (o object) text(name string) string {
 // withChanges repeats in o what a hook did to the default summary, such as adding a sender or a prefix for the subject.
 func (o object) withChanges(before, after object) object {
 	for name, value := range after {
-		if name == "digest" || bytes.Equal(value, before[name]) {
+		if name == "digest" && before != nil || bytes.Equal(value, before[name]) {
+			continue
+		}
+
+		if before[name] == nil && o.hasObject(name) && after.hasObject(name) { // the hook has not seen the items' data
+			o[name] = membersOf(o[name]).withChanges(nil, membersOf(value)).encode()
 			continue
 		}
 

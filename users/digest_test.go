@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -96,6 +97,7 @@ func TestAChosenDigestLosesNothing(t *testing.T) {
 	t.Parallel()
 	const link = "https://example.com/KEY/"
 	const card = `"chatwebhook":{"embeds":[{"url":"` + link + `"}]}`
+	const subject = `{{define "subject"}}Hi{{end}}`
 	const markdown = `{{define "markup"}}markdown{{end}}`
 	const button = `{{define "html"}}{{template "content" .}}<a href="` + commentLink + `">Open</a>{{end}}`
 	long := strings.Repeat("word ", 120)
@@ -128,6 +130,18 @@ func TestAChosenDigestLosesNothing(t *testing.T) {
 			files{"layout.tmpl": button, "news/email.tmpl": oneComment + `{{define "html"}}<p>Hi</p>{{end}}`},
 			"", "html", 0, 1,
 		},
+		"link of the oldest item": {
+			email,
+			files{"news/email.tmpl": subject + `{{with index .Items 0}}` + commentLink + `{{end}}`},
+			"", "text", 0, 1,
+		},
+		"only the first two items": {
+			email,
+			files{"news/email.tmpl": subject + `{{range $i, $_ := .Items}}{{if lt $i 2}}` + commentLink + ` {{end}}{{end}}`},
+			"", "text", 0, 1,
+		},
+		"a gateway's object":     {sms, nil, `{"title":{"en":"` + link + `"}}`, "title", 0, 3},
+		"title beside a subject": {push, nil, `{"subject":"Hi","title":"` + link + `","body":"Hi"}`, "text", 0, 1},
 		"only the text lists the items": {
 			email,
 			files{"news/email.tmpl": allComments + `{{define "html"}}<a href="` + commentLink + `">Open</a>{{end}}`},
@@ -210,6 +224,83 @@ func TestAChosenDigestKeepsWhatAHookAddsToEveryMessage(t *testing.T) {
 	start := annPhone + " From the shop: " + long
 	require.Equal(t, []string{start + "a", start + "b"}, a.run(nextDay))
 	require.Equal(t, []string{`"eu"`, `"eu"`}, a.members("_region"))
+}
+
+func TestAHookThatAddsDataKeepsTheLinkOfAChosenDigest(t *testing.T) {
+	t.Parallel()
+	a := newDailyApp(t, push, nil)
+	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+		d.Payload = append([]byte(`{"data":{"app":"shop"},`), d.Payload[1:]...)
+		return nil
+	}
+	a.notifyWith("a", push, `{"title":"Hi","data":{"url":"/KEY"}}`)
+
+	require.Len(t, a.run(nextDay), 1)
+	require.JSONEq(t, `{"app":"shop","url":"/a"}`, a.members("data")[0])
+}
+
+func TestAChosenDigestIsSentIfOnlyTheHookHasTheTemplates(t *testing.T) {
+	t.Parallel()
+	a := newDailyApp(t, sms, files{"news/sms.tmpl": `{{len .Items}} new notifications: {{range .Items}}{{.Data.text}}{{end}}`})
+	a.notify(news("a", "ann"))
+	a.notify(news("b", "ann"))
+
+	set := a.templates
+	a.restart(nil)
+	a.worker.Prepare = set.Prepare
+	require.Equal(t, []string{annPhone + " 2 new notifications: ab"}, a.run(nextDay))
+}
+
+func TestAChosenDigestEscapesPlainTitlesForTelegram(t *testing.T) {
+	t.Parallel()
+	const post = `{"title":"v2.1","text":"*KEY*","telegram":{"parse_mode":"MarkdownV2"}}`
+	a := newDailyApp(t, sms, nil)
+	a.notifyWith("a", sms, post)
+	a.notifyWith("b", sms, post)
+
+	require.Equal(t, []string{annPhone + " v2\\.1: *a*\nv2\\.1: *b*"}, a.run(nextDay))
+}
+
+func TestAChosenDigestJoinsTheCardsOfEachTemplate(t *testing.T) {
+	t.Parallel()
+	const card = `{{define "markup"}}markdown{{end}}` +
+		`{{define "json"}}{"chatwebhook":{"embeds":[{"title":"New：{{range .Items}}{{.Data.text}} {{end}}"}]}}{{end}}`
+	a := newDailyApp(t, "DISCORD", files{"news/discord.tmpl": card, "likes/discord.tmpl": card})
+	for i, template := range []string{"news", "likes", "news", "likes"} {
+		n := news(fmt.Sprint("k", i), "ann")
+		n.Template = template
+		a.notify(n)
+	}
+
+	require.Len(t, a.run(nextDay), 2)
+}
+
+func TestALargeChosenDigestIsSplitWithoutASearch(t *testing.T) {
+	t.Parallel()
+	runs := 0
+	const mail = `{{define "subject"}}Hi{{end}}{{long}}{{define "json"}}{"replyTo":"{{.Data.by}}@example.com"}{{end}}`
+	set, err := templates.New(templates.Config{
+		FS: fstest.MapFS{"news/email.tmpl": {Data: []byte(mail)}},
+		Funcs: map[string]any{"long": func() string {
+			runs++
+			return strings.Repeat("x", 400<<10)
+		}},
+	})
+	require.NoError(t, err)
+
+	ids := []uuid.UUID{uuid.New(), uuid.New(), uuid.New()}
+	d := &notifyq.Delivery{Channel: email, Payload: []byte(`{"digest":{}}`)}
+	for i, id := range ids {
+		payload := fmt.Appendf(nil, `{"$notifyqTemplate":{"name":"news","data":{"by":"u%d"}}}`, i/2)
+		d.Items = append(d.Items, notifyq.DigestItem{ID: id, Payload: payload})
+	}
+	ctx := new(content.Warnings).In(t.Context())
+	content.SetChoice(ctx, &content.Choice{Items: ids})
+
+	var split *content.SplitError
+	require.ErrorAs(t, set.Prepare(ctx, d), &split)
+	require.Equal(t, [][]uuid.UUID{ids[:2], ids[2:]}, split.Parts)
+	require.LessOrEqual(t, runs, 3*len(ids))
 }
 
 func TestANoticeWithCopiesJoinsNoChosenDigest(t *testing.T) {
