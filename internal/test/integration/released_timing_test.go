@@ -2,6 +2,7 @@ package integration
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -194,7 +195,13 @@ func (f *releasedFeatures) requireSchema58Delivered(deliveries map[uuid.UUID]not
 			delivery := deliveries[carrier]
 			assert.Equal(f.t, 1, times[carrier], name)
 			assert.Equal(f.t, item.Recipient, delivery.Recipient, name)
-			assert.Contains(f.t, string(delivery.Payload), key, name)
+
+			var shown struct{ Text, HTML string }
+			require.NoError(f.t, json.Unmarshal(delivery.Payload, &shown), name)
+			assert.Contains(f.t, shown.Text+shown.HTML, key, name)
+			if d.key == "daily-html" {
+				assert.Contains(f.t, shown.HTML, "https://tracker.example.test/"+key, name)
+			}
 			if d.channel == "CHAT" {
 				assert.Contains(f.t, string(delivery.Payload), releasedHook(d.user), name)
 			}
