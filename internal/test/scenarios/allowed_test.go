@@ -33,6 +33,7 @@ func setAllowed(cfg *notifyq.WorkerConfig, s settings) {
 			entries = append(entries, address(p, "EMAIL"), address(p, "SMS"), address(p, "PUSH"),
 				"https://push.example/"+p+"/laptop", "https://push.example/"+p+"/phone")
 		}
+		entries = append(entries, "copies.example")
 		if list.has("channel") {
 			cfg.AllowedRecipientsByChannel[notifyq.Channel(list.text("channel"))] = entries
 		} else {
@@ -42,7 +43,9 @@ func setAllowed(cfg *notifyq.WorkerConfig, s settings) {
 }
 
 func (s settings) refuses(person, channel string) bool {
-	return slices.ContainsFunc(s.all("allow"), func(list step) bool { return list.text("except") == person && list.coversChannel("channel", channel) })
+	return slices.ContainsFunc(s.all("allow"), func(list step) bool {
+		return (list.text("except") == person || isHook(person)) && list.coversChannel("channel", channel)
+	})
 }
 
 func (l *ledger) notAllowed(j *job) bool {

@@ -89,7 +89,10 @@ func (r *runner) retractInBulk(ctx context.Context, notice step, what users.Retr
 		return pgx.BeginFunc(ctx, r.db.Pool, func(tx pgx.Tx) (err error) {
 			client := r.usersOf(userOf(notice)).In(tx)
 			for i := range bulkSize {
-				invoice := users.Notice{Key: fmt.Sprint("invoice-", i), Group: fmt.Sprint("account-", i), Category: notice.text("category"), Template: "notice"}
+				invoice := users.Notice{Key: fmt.Sprint("invoice-", i), Group: fmt.Sprint("account-", i), Category: notice.text("category")}
+				if !r.setup.has("no-templates") {
+					invoice.Template = "notice"
+				}
 				if _, err = r.usersOf(user{tenant: tenants[i%2]}).In(unrelated).Notify(ctx, invoice); err != nil {
 					return err
 				}

@@ -159,7 +159,7 @@ func timesAreInTheirZone(l *ledger, fail failFunc) {
 			return shown == appointmentIn[c.TimeZone]
 		}
 		// A summary of templated and plain items has no such member.
-		mayLack := c.job.DigestSize > 0 || !c.job.has("user") && !c.job.has("template")
+		mayLack := c.job.DigestSize > 0 || c.job.has("plain") || !c.job.has("user") && !c.job.has("template")
 		if (shown != "" || !mayLack) && !l.runs[c.start.run].sometimes(isRight) {
 			fail("%v shows the time %q in the zone %q", c, shown, c.TimeZone)
 		}

@@ -31,7 +31,7 @@ func (c *call) hasSharedContent() bool { return c.messages[0].Shared != "" }
 // sharesVariables reports whether a request's variables are long enough to be shared. It too depends only on the key.
 func sharesVariables(s step) bool {
 	key := s.text("key")
-	return s.verb == "notify" && key[len(key)-1]%3 != 0
+	return s.verb == "notify" && !s.has("plain") && key[len(key)-1]%3 != 0
 }
 
 func (c *call) hasSharedVariables() bool {

@@ -55,8 +55,14 @@ var situations = map[string]func(*job) bool{
 	"a message is shortened":             func(j *job) bool { return j.called((*call).shortened) },
 	"a job has shared content":           func(j *job) bool { return j.called((*call).hasSharedContent) },
 	"a mail has shared variables":        func(j *job) bool { return j.called((*call).hasSharedVariables) },
-	"a chosen digest has several items":  func(j *job) bool { return j.has("chosen") && j.DigestSize > 1 && len(j.calls) > 0 },
-	"a template has no user":             func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
+	"a chosen digest is split":           func(j *job) bool { return j.isPart && len(j.calls) > 0 },
+	"a chosen digest joins plain items":  func(j *job) bool { return j.has("chosen") && j.has("plain") && j.DigestSize > 1 && len(j.calls) > 0 },
+	"a digest has an item with a copy": func(j *job) bool {
+		return j.has("copy") && j.channel() == "EMAIL" && j.DigestSize > 1 && len(j.calls) > 0
+	},
+	"a digest goes to a webhook":        func(j *job) bool { return j.isDigest() && isHook(j.person()) && len(j.calls) > 0 },
+	"a chosen digest has several items": func(j *job) bool { return j.has("chosen") && j.DigestSize > 1 && len(j.calls) > 0 },
+	"a template has no user":            func(j *job) bool { return j.has("template") && len(j.calls) > 0 },
 
 	"a notice is replayed": nil, "a device changes its owner": nil, "a dead device is removed": nil, "a link unsubscribes": nil,
 	"a scheduled item appears": nil, "a digest omits a retracted item": nil, "a retracted notice is repeated": nil,

@@ -65,7 +65,14 @@ func (s settings) owner(tenant, token string) user {
 // contacts returns the people whose addresses or devices a user has on a channel, sorted.
 func (s settings) contacts(u user, channel string) []string {
 	if channel == "PUSH" {
-		return filter(people, func(to string) bool { return s.owner(u.tenant, to) == u })
+		var devices []string
+		for _, token := range s.all("token") {
+			if (user{token.text("tenant"), token.text("owner")}) == u {
+				devices = append(devices, token.text("to"))
+			}
+		}
+		slices.Sort(devices)
+		return devices
 	}
 	if to := s.find("user %v", u).text(channel); to != "" {
 		return []string{to}

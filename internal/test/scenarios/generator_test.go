@@ -161,6 +161,7 @@ func generate(seed uint64) script {
 	g.addBackup()
 	g.addBulk()
 	g.addTiming()
+	g.addContent()
 	return g.script
 }
 

@@ -38,6 +38,8 @@ var invariants = []struct {
 	{"digest", digestsCarryTheirItems},
 	{"one-digest", addressesDoNotSplitDigests},
 	{"frequency", chosenDigestsWait},
+	{"privacy", contentReachesOnlyItsRecipients},
+	{"content", contentArrivesWhole},
 	{"contact", callsGoToCurrentContacts},
 	{"zone", callsHaveTheirUsersZone},
 	{"clock", timesAreInTheirZone},
@@ -219,7 +221,8 @@ func (l *ledger) withdraws(w *withdrawal, j *job) bool {
 	if !j.isDigest() || len(items) == 0 {
 		return slices.Contains(w.jobs, j.ID)
 	}
-	return w.erases() || w.has("group") && len(items) == len(j.requests) || w.end.bindsRun(l.runAt(j.ScheduledAt))
+	inGroup := len(items) == len(j.requests) && (!j.isPart || j.Group != "")
+	return w.erases() || w.has("group") && inGroup || w.end.bindsRun(l.runAt(j.ScheduledAt))
 }
 
 func (l *ledger) mayWithdraw(w *withdrawal, j *job) bool {

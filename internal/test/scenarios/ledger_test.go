@@ -173,6 +173,7 @@ type job struct {
 	primaries, fallbacks []*job // those, and the ones for the user's other devices
 	calls                []*call
 	reports              []*report
+	isPart               bool // of a split digest, whose group and expiry it has
 }
 
 func (j *job) String() string {

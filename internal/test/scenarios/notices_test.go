@@ -43,12 +43,18 @@ func withoutClock(payload []byte) string {
 // newTemplates returns the template "notice", which lists the key and user of each item, as in "r1.una r2.una". A long SMS
 // or push starts with padding that must be shortened. The HTML has the keys from a loop that users share, which Funcs would prevent.
 func newTemplates() (*templates.Set, error) {
-	const text = `{{range .Items}}{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{end}}`
+	const item = `{{.Data.key}}{{with .User.ID}}.{{.}}{{end}} {{.Data.text}} `
+	const text = `{{range .Items}}` + item + `{{.Data.link}} {{end}}`
 	const html = `{{define "html"}}{{range .Items}}{{range .Data.articles}}{{.key}}{{end}}{{with .User.ID}}.{{.}}{{end}} {{end}}{{end}}`
 	const clock = `{{define "json"}}{"clock":"{{.Date "15:04 -0700" "` + appointment + `"}}"}{{end}}`
+	mail := `{{define "subject"}}` + subject + `{{end}}` + strings.Replace(clock, `{"clock"`, `{ {{with .Data.cc}}"cc":{{.}},{{end}}"clock"`, 1)
 	padded := clock + `{{if .Data.long}}{{$p := "` + strings.Repeat(padding, 5000) + `"}}{{$p}} {{end}}` + text
 	return templates.New(templates.Config{Logger: slog.New(slog.DiscardHandler), FS: fstest.MapFS{
-		"notice/email.tmpl": {Data: []byte(`{{define "subject"}}` + subject + `{{end}}{{define "text"}}` + text + `{{end}}` + html + clock)},
+		"single/email.tmpl": {Data: []byte(mail + `{{define "text"}}` + item + `{{.Data.link}}{{end}}`)},
+		"single/sms.tmpl":   {Data: []byte(clock + item + `{{.Data.link}}`)},
+		"single/push.tmpl":  {Data: []byte(clock + item + `{{define "url"}}{{.Data.link}}{{end}}`)},
+		"single/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.key}}{{end}}`)},
+		"notice/email.tmpl": {Data: []byte(mail + `{{define "text"}}` + text + `{{end}}` + html)},
 		"notice/sms.tmpl":   {Data: []byte(padded)},
 		"notice/push.tmpl":  {Data: []byte(padded)},
 		"notice/inbox.tmpl": {Data: []byte(`{{define "title"}}{{.Data.key}}{{end}}`)},
@@ -62,7 +68,12 @@ func variables(s step) json.RawMessage {
 		filler = strings.Repeat("x", 1100)
 	}
 	long := key[len(key)-1]%2 == 1 && !s.has("sensitive")
-	return fmt.Appendf(nil, `{"key":%q,"long":%t,"articles":[{"key":%[1]q,"filler":%[3]q}]}`, key, long, filler)
+	cc := ""
+	if s.has("copy") {
+		cc = copyOf(key)
+	}
+	return fmt.Appendf(nil, `{"key":%q,"long":%t,"articles":[{"key":%[1]q,"filler":%[3]q}],"text":%q,"link":%q,"cc":%q}`,
+		key, long, filler, textOf(key), linkOf(key), cc)
 }
 
 // templated returns a payload that renders to m, which carries the request s.
@@ -84,6 +95,17 @@ func (r *runner) notice(s step, category step) users.Notice {
 	}
 	for _, channel := range channels {
 		n.Extra[notifyq.Channel(channel)] = message{Answers: s.text("answers")}.encode()
+	}
+	if s.has("single") {
+		n.Template = "single"
+	}
+	if s.has("plain") {
+		n.Template = ""
+		n.Data = nil
+		n.Extra[users.Inbox] = fmt.Appendf(nil, `{"title":%q}`, key)
+		for _, channel := range channels {
+			n.Extra[notifyq.Channel(channel)] = plainPayload(s, channel)
+		}
 	}
 	if s.has("ahead") {
 		n.SendAt = time.Now().Add(s.duration("ahead"))
@@ -191,6 +213,9 @@ func (r *runner) replace(ctx context.Context, s step) (outdated bool) {
 
 func (r *runner) callNotify(ctx context.Context, s step, n users.Notice) (result users.Result, err error) {
 	client := r.usersOf(userOf(s))
+	if s.has("plain") {
+		client = r.plainUsers.ForTenant(s.text("tenant"))
+	}
 	if !s.has("tx") {
 		return client.Notify(ctx, n)
 	}

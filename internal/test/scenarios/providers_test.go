@@ -62,8 +62,12 @@ type message struct {
 	Key          string          `json:"text,omitempty"`
 	Template     json.RawMessage `json:"$notifyqTemplate,omitempty"`
 	HTML         string          `json:"html,omitempty"`
+	Subject      string          `json:"subject,omitempty"`
+	CC           string          `json:"cc,omitempty"`
+	Data         json.RawMessage `json:"data,omitempty"`
+	Card         json.RawMessage `json:"chatwebhook,omitempty"`
 	Clock        string          `json:"clock,omitempty"`
-	Answers      string          `json:"answers,omitempty"`
+	Answers      string          `json:"_answers,omitempty"`
 	Prepare      string          `json:"prepare,omitempty"`
 	Shared       string          `json:"shared,omitempty"`
 	Subscription *subscription   `json:"subscription,omitempty"`
@@ -74,6 +78,7 @@ type message struct {
 
 type subscription struct {
 	Endpoint string   `json:"endpoint"`
+	URL      string   `json:"url,omitempty"`
 	Keys     struct{} `json:"keys"`
 }
 
@@ -93,7 +98,7 @@ func (m message) encode() json.RawMessage {
 func decode(payload json.RawMessage) (whole message, carried []message) {
 	if err := json.Unmarshal(payload, &whole); err != nil || whole.Digest == nil || len(whole.Digest.Items) == 0 {
 		// A rendered digest lists its items. A combined mail also has their subjects, and rules between them.
-		for key := range strings.FieldsSeq(strings.NewReplacer(subject, "", "---", "", padding, "", "...", "", "…", "").Replace(whole.Key)) {
+		for key := range strings.FieldsSeq(keysIn(whole.Key)) {
 			m := whole
 			m.Key = key
 			carried = append(carried, m)
@@ -104,10 +109,17 @@ func decode(payload json.RawMessage) (whole message, carried []message) {
 		return whole, carried
 	}
 	for _, item := range whole.Digest.Items {
-		item.Payload.Key = strings.TrimLeft(item.Payload.Key, padding+" ")
+		item.Payload.Key = keysIn(item.Payload.Key)
 		carried = append(carried, item.Payload)
 	}
 	return whole, carried
+}
+
+var decorations = strings.NewReplacer(subject, "", "---", "", padding, "", "...", "", "…", "")
+
+// keysIn removes everything from a text but the keys of its requests.
+func keysIn(text string) string {
+	return strings.TrimSpace(decorations.Replace(noticeContent.ReplaceAllString(text, "")))
 }
 
 func (f *fleet) providers() map[notifyq.Channel]notifyq.ProviderConfig {
@@ -177,6 +189,11 @@ func (f *fleet) beginCall(provider string, d notifyq.Delivery) *call {
 	c := &call{Delivery: d, provider: provider, start: f.now(), open: f.open, lost: true}
 	c.start.run = f.index // a crashed worker's call can arrive after its run
 	_, c.messages = decode(d.Payload)
+	for i, m := range c.messages {
+		if d.User != "" && !strings.Contains(m.Key, ".") { // a plain notice is the same for all users
+			c.messages[i].Key += "." + d.User
+		}
+	}
 	name := "ok"
 	scripted := strings.Split(c.messages[0].Answers, ",")
 	earlier := filter(f.calls, func(e *call) bool { return e.Key == d.Key })

@@ -127,6 +127,7 @@ func (l *ledger) link(jobs []notifyq.Job) error {
 			p.fallbacks, f.primaries = append(p.fallbacks, f), append(f.primaries, p)
 		}
 	}
+	l.linkParts()
 	if i := slices.IndexFunc(l.jobs, func(j *job) bool { return j.requests == nil }); i >= 0 {
 		return fmt.Errorf("job %s belongs to no request", l.jobs[i].IdempotencyKey)
 	}

@@ -48,6 +48,7 @@ type runner struct {
 	store         *store.Store
 	app, operator *notifyq.Client
 	users         *users.Client
+	plainUsers    *users.Client           // without templates
 	notices       map[string]users.Notice // by key
 	sends         map[string]step         // by key
 	fleet         *fleet                  // nil between runs
@@ -138,10 +139,15 @@ func (r *runner) reset(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if r.needsHooks() {
+	if r.setup.has("no-templates") {
+		set = nil
+	} else if r.needsHooks() {
 		set.Attach(&cfg)
 	}
 	if r.app, err = notifyq.NewClient(r.db.Pool, cfg); err != nil {
+		return err
+	}
+	if r.plainUsers, err = users.New(r.db.Pool, r.app, users.Config{URL: "https://app.example"}); err != nil {
 		return err
 	}
 	if r.users, err = users.New(r.db.Pool, r.app, users.Config{URL: "https://app.example", Templates: set}); err != nil {

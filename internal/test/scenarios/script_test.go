@@ -90,6 +90,9 @@ func (s step) coversChannel(name, channel string) bool {
 
 // address returns a person's address on a channel.
 func address(person, channel string) string {
+	if isHook(person) {
+		return person
+	}
 	switch channel {
 	case "EMAIL":
 		return person + "@example.com"
@@ -101,6 +104,9 @@ func address(person, channel string) string {
 
 // personAt returns the person who has an address, or "".
 func personAt(recipient string) string {
+	if isHook(recipient) {
+		return recipient
+	}
 	for _, person := range people {
 		if slices.ContainsFunc(channels, func(channel string) bool { return address(person, channel) == recipient }) {
 			return person

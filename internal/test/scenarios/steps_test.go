@@ -44,7 +44,8 @@ var verbs = map[string]func(*runner, context.Context, step) error{
 
 	"category": (*runner).declare,
 	"user":     (*runner).putUser, "erase-user": (*runner).eraseUser,
-	"device": (*runner).addDevice, "remove-device": (*runner).removeDevice, "expire-device": (*runner).expireDevice,
+	"device": (*runner).addDevice,
+	"hook":   (*runner).addHook, "remove-device": (*runner).removeDevice, "expire-device": (*runner).expireDevice,
 	"notify": (*runner).notify, "replay": (*runner).notify,
 	"prefer": (*runner).prefer, "mute": (*runner).mute, "unsubscribe": (*runner).unsubscribe,
 	"frequency": (*runner).setFrequency, "quiet-hours": (*runner).setQuietHours, "no-quiet-hours": (*runner).setQuietHours,

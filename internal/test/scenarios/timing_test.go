@@ -84,7 +84,7 @@ func (r *runner) checkFrequency(req *request, j *notifyq.Job) error {
 	category := now.category(j.Category)
 	every := now.find("frequency %v category=%s", u, j.Category).text("every")
 	wanted := (every == "daily" || every == "weekly") && string(j.Channel) == category.text("channel") &&
-		!now.essentialCategory(j.Category) && !j.Sensitive && req.text("priority") != "high"
+		!now.essentialCategory(j.Category) && !j.Sensitive && req.text("priority") != "high" && !req.isSentAlone()
 	if !req.has("chosen") {
 		limited := r.ever(func(s settings) bool { return s.all("backlog") != nil || s.find("defaults").exists() })
 		expires := !j.ExpiresAt.IsZero() || slices.ContainsFunc(now.all("policy"), func(p step) bool {

@@ -112,6 +112,11 @@ func (r *runner) addDevice(ctx context.Context, s step) error {
 	if err := r.usersOf(u).AddDevice(ctx, u.id, device(s)); err != nil || unknown {
 		return refusedIf(unknown, notifyq.ErrNotFound, err)
 	}
+	r.noteDevice(ctx, u, to)
+	return nil
+}
+
+func (r *runner) noteDevice(ctx context.Context, u user, to string) {
 	if owner := r.current().owner(u.tenant, to); owner.id != "" && owner != u {
 		r.reach("a device changes its owner")
 	}
@@ -128,7 +133,6 @@ func (r *runner) addDevice(ctx context.Context, s step) error {
 	r.note(ctx, "had %v channel=PUSH to=%s", u, to)
 	r.note(ctx, "unsuppress tenant=%s to=%s channel=PUSH reason=invalid", u.tenant, to)
 	r.note(ctx, "token tenant=%s to=%s owner=%s", u.tenant, to, u.id)
-	return nil
 }
 
 func (r *runner) removeDevice(ctx context.Context, s step) error {
