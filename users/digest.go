@@ -6,9 +6,8 @@ import (
 	"bytes"
 	"context"
 	"embed"
+	"encoding/json"
 	"errors"
-	"maps"
-	"slices"
 	"strings"
 	"sync"
 
@@ -30,42 +29,30 @@ var plainTemplates = sync.OnceValue(func() *sample.Source {
 	return sample.SourceOf(set)
 })
 
-// markChosen makes templates join the items of a chosen digest in full, also if the application's hook calls them.
-func (h *hooks) markChosen(ctx context.Context, d *notifyq.Delivery) {
+// beginChosen makes templates join the items of a chosen digest in full, also if the application's hook calls them. Without
+// templates, it joins them now, so that the hook can change the digest like any other message.
+func (h *hooks) beginChosen(ctx context.Context, d *notifyq.Delivery) {
 	if d.DigestKey != store.ChosenDigestKey || len(d.Items) == 0 {
 		return
 	}
 
-	choice := &content.Choice{
-		Title:   h.cache.Load().all[h.declaredName(d.Category)].Title,
-		Summary: d.Payload,
-	}
+	choice := &content.Choice{Title: h.cache.Load().all[h.declaredName(d.Category)].Title}
 	for _, item := range d.Items {
 		choice.Items = append(choice.Items, item.ID)
 	}
 	content.SetChoice(ctx, choice)
+
+	if h.c.cfg.Templates == nil && !digest.HasTemplates(d.Payload) {
+		choice.JoinErr = joinPlainItems(d, choice.Title)
+		choice.Plain = d.Payload
+	}
 }
 
-// joinPlainItems replaces the default summary of a chosen digest, for an application without templates. It keeps the members that
-// the application's hook has set, and does nothing if that has written the message.
-func joinPlainItems(ctx context.Context, d *notifyq.Delivery) error {
-	choice := content.ChoiceOf(ctx)
-	if choice == nil || len(d.Items) == 0 || !strictjson.Valid(d.Payload) || digest.HasTemplates(d.Payload) {
-		return nil
-	}
-
-	before := membersOf(choice.Summary)
-	after := membersOf(d.Payload)
-	if !strings.Contains(after.text("text"), before.text("text")) || after["html"] != nil {
-		return nil
-	}
-
+// joinPlainItems leaves d unchanged if it fails.
+func joinPlainItems(d *notifyq.Delivery, title string) error {
 	summary, err := summaryOf(d)
 	if err != nil {
 		return err
-	}
-	if digest.HasTemplates(summary) { // the hook has rendered them
-		return nil
 	}
 
 	joined, _, err := sample.Display(plainTemplates(), &sample.Job{
@@ -74,17 +61,10 @@ func joinPlainItems(ctx context.Context, d *notifyq.Delivery) error {
 		DigestKey:   d.DigestKey,
 		IsDigest:    true,
 		Payload:     summary,
-		ChosenTitle: &choice.Title,
+		ChosenTitle: &title,
 	})
 	if err != nil {
 		return err
-	}
-
-	joined = membersOf(joined).withChanges(before, after).encode()
-	hasGrown := len(d.Items) > 1 && !bytes.Equal(d.Payload, choice.Summary)
-	if hasGrown && len(size.Check(limitsOf(d.Channel, after["subscription"]), joined)) > 0 {
-		half := len(choice.Items) / 2
-		return &content.SplitError{Parts: [][]uuid.UUID{choice.Items[:half], choice.Items[half:]}, Cause: errNoRoom}
 	}
 
 	d.Payload = joined
@@ -93,55 +73,40 @@ func joinPlainItems(ctx context.Context, d *notifyq.Delivery) error {
 
 var errNoRoom = errors.New("the digest has no room for the text that the hook adds")
 
-// An object has the members of a valid JSON object.
-type object map[string][]byte
-
-func membersOf(payload []byte) object { return maps.Collect(strictjson.Members(payload)) }
-
-func (o object) hasObject(name string) bool { return bytes.HasPrefix(o[name], []byte("{")) }
-
-// text returns "" unless the member is a string.
-func (o object) text(name string) string {
-	if !bytes.HasPrefix(o[name], []byte(`"`)) {
-		return ""
+// finishChosen has a digest of plain items split if it needs several messages. That waits until after the application's hook,
+// which may write one message of its own instead.
+func finishChosen(ctx context.Context, d *notifyq.Delivery) error {
+	choice := content.ChoiceOf(ctx)
+	if choice == nil || choice.Plain == nil || !isBasedOn(d.Payload, choice.Plain) {
+		return nil
 	}
-	return string(strictjson.Unquote(o[name]))
+	if choice.JoinErr != nil {
+		return choice.JoinErr
+	}
+
+	if bytes.Equal(d.Payload, choice.Plain) {
+		if len(d.Items) > 0 && len(d.Items) < len(choice.Items) { // the hook has omitted some
+			return joinPlainItems(d, choice.Title)
+		}
+		return nil
+	}
+
+	limits := limitsOf(d.Channel, strictjson.Member(choice.Plain, "subscription"))
+	if half := len(choice.Items) / 2; half > 0 && len(size.Check(limits, d.Payload)) > 0 {
+		return &content.SplitError{Parts: [][]uuid.UUID{choice.Items[:half], choice.Items[half:]}, Cause: errNoRoom}
+	}
+	return nil
 }
 
-// withChanges repeats in o what a hook did to the default summary, such as adding a sender or a prefix for the subject.
-func (o object) withChanges(before, after object) object {
-	for name, value := range after {
-		if name == "digest" && before != nil || bytes.Equal(value, before[name]) {
-			continue
-		}
-
-		if before[name] == nil && o.hasObject(name) && after.hasObject(name) { // the hook has not seen the items' data
-			o[name] = membersOf(o[name]).withChanges(nil, membersOf(value)).encode()
-			continue
-		}
-
-		old := before.text(name)
-		prefix, suffix, kept := strings.Cut(after.text(name), old)
-		if old == "" || !kept {
-			o[name] = value
-			continue
-		}
-
-		if name == "text" && o[name] == nil {
-			name = "body" // its alias
-		}
-		if o.text(name) != "" { // it stays encoded, because its spelling can hide an unsubscribe placeholder
-			start := strictjson.Quote(prefix)
-			o[name] = slices.Concat(start[:len(start)-1], o[name][1:len(o[name])-1], strictjson.Quote(suffix)[1:])
-		}
+// isBasedOn reports whether a hook has only changed a digest's payload. It then still has the items or the text.
+func isBasedOn(payload, given []byte) bool {
+	if !strictjson.Valid(payload) {
+		return false
 	}
-	return o
-}
 
-func (o object) encode() []byte {
-	payload := []byte(`{}`)
-	for _, name := range slices.Sorted(maps.Keys(o)) {
-		payload = strictjson.AppendMember(payload, name, o[name])
-	}
-	return payload
+	var before, after struct{ Text string }
+	_ = json.Unmarshal(given, &before) // a member of another type stays empty
+	_ = json.Unmarshal(payload, &after)
+	hasItems := strictjson.Member(payload, "digest") != nil
+	return hasItems || strings.Contains(after.Text, before.Text)
 }

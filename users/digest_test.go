@@ -226,17 +226,34 @@ func TestAChosenDigestKeepsWhatAHookAddsToEveryMessage(t *testing.T) {
 	require.Equal(t, []string{`"eu"`, `"eu"`}, a.members("_region"))
 }
 
-func TestAHookThatAddsDataKeepsTheLinkOfAChosenDigest(t *testing.T) {
+func TestAHookThatRewritesLinksLosesNoneInAChosenDigest(t *testing.T) {
 	t.Parallel()
 	a := newDailyApp(t, push, nil)
 	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
-		d.Payload = append([]byte(`{"data":{"app":"shop"},`), d.Payload[1:]...)
+		d.Payload = []byte(strings.ReplaceAll(string(d.Payload), "/long/", "/short/"))
 		return nil
 	}
-	a.notifyWith("a", push, `{"title":"Hi","data":{"url":"/KEY"}}`)
+	a.notifyWith("a", push, `{"text":"/long/KEY","data":{"url":"/long/1"}}`)
+	a.notifyWith("b", push, `{"text":"/long/KEY","data":{"url":"/long/2"}}`)
+	a.notifyWith("c", push, `{"text":"/long/KEY","data":{"url":"/long/1"}}`)
 
-	require.Len(t, a.run(nextDay), 1)
-	require.JSONEq(t, `{"app":"shop","url":"/a"}`, a.members("data")[0])
+	require.Equal(t, []string{"phone /short/a\n/short/c", "phone /short/b"}, a.run(nextDay))
+	require.ElementsMatch(t, []string{`{"url":"/short/1"}`, `{"url":"/short/2"}`}, a.members("data"))
+}
+
+func TestALargeDigestIsSplitOnce(t *testing.T) {
+	t.Parallel()
+	a := newDailyApp(t, email, nil)
+	long := strings.Repeat("word ", 8000) // two such items are stored as shared content
+	for i, key := range []string{"a", "b", "c", "d"} {
+		a.notifyWith(key, email, fmt.Sprintf(`{"subject":"Hi","text":"[KEY] %s","replyTo":"%d@example.com"}`, long, i%2))
+	}
+
+	sent := a.run(nextDay)
+	require.Len(t, sent, 2)
+	require.Regexp(t, `(?s)\[a\].*\[c\]`, sent[0])
+	require.Regexp(t, `(?s)\[b\].*\[d\]`, sent[1])
+	require.Equal(t, 1, a.count("notification_outcomes where reason = 'replaced' and attempt_count = 0"))
 }
 
 func TestAChosenDigestIsSentIfOnlyTheHookHasTheTemplates(t *testing.T) {

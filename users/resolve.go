@@ -145,7 +145,7 @@ func (h *hooks) beforeHook(ctx context.Context, d *notifyq.Delivery) error {
 		return err
 	}
 
-	h.markChosen(ctx, d)
+	h.beginChosen(ctx, d)
 	return nil
 }
 
@@ -155,7 +155,7 @@ func (h *hooks) render(ctx context.Context, d *notifyq.Delivery) error {
 	if set := h.c.cfg.Templates; set != nil {
 		err = set.Prepare(h.withUnread(ctx, d), d)
 	} else {
-		err = joinPlainItems(ctx, d)
+		err = finishChosen(ctx, d)
 	}
 	if err != nil {
 		return err

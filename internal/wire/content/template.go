@@ -50,9 +50,12 @@ type Warnings struct {
 
 // A Choice describes a digest that its user has chosen, and that must therefore show its items in full.
 type Choice struct {
-	Title   string      // of the category; it may be empty
-	Summary []byte      // the payload before the application's hook
-	Items   []uuid.UUID // before that hook too
+	Title string      // of the category; it may be empty
+	Items []uuid.UUID // before the application's hook
+	// Plain is the payload that the hook of an application without templates gets: the joined items, or the default summary
+	// if they could not be joined because of JoinErr.
+	Plain   []byte
+	JoinErr error
 }
 
 // SetChoice marks the digest that is being prepared, if any.
