@@ -32,12 +32,13 @@ func (g *generator) addContent() {
 		return
 	}
 
+	g.addChosenDigest()
+
 	withoutTemplates := g.IntN(4) == 0
 	forms := []string{"", "", "", "copy", "copy", "single", "single", "plain", "plain card"}
 	if withoutTemplates {
 		forms = []string{"plain", "plain", "plain", "plain card", "plain copy"}
 	}
-	hasTiming := slices.ContainsFunc(g.script, func(s step) bool { return s.has("timing") })
 
 	var all script
 	for _, s := range g.script {
@@ -47,10 +48,6 @@ func (g *generator) addContent() {
 		case s.verb == "send" && withoutTemplates:
 			s.args = filter(s.args, func(arg string) bool { return arg != "template" })
 		case s.verb == "notify":
-			if hasTiming && !s.has("replace") && g.IntN(2) == 0 { // a similar notice, which can join the same digest
-				args := filter(s.args, func(arg string) bool { return argName(arg) != "key" })
-				all = append(all, newStep("%v key=t%s %s", step{s.verb, args}, s.text("key"), g.pick(forms...)))
-			}
 			s = newStep("%v %s", s, g.pick(forms...))
 		}
 
@@ -60,6 +57,24 @@ func (g *generator) addContent() {
 		}
 	}
 	g.script = all
+}
+
+// addChosenDigest makes a user choose a digest before the first run, and sends her several notices. Chance alone rarely does that.
+func (g *generator) addChosenDigest() {
+	name := g.categoryWith(offersDigests).text("category")
+	if !offersDigests(settings(g.script).category(name)) {
+		return
+	}
+
+	u := g.users[g.IntN(len(g.users))]
+	steps := script{newStep("hook %v", u), newStep("frequency %v category=%s every=daily", u, name)}
+	for i := range 4 {
+		options := g.pick("", "", "group="+groups[0], "answers=timeout", "answers=throttled")
+		steps = append(steps, newStep("notify key=c%d tenant=%s category=%s users=%s %s", i, u.tenant, name, u.id, options))
+	}
+
+	first := slices.IndexFunc(g.script, func(s step) bool { return s.verb == "notify" || s.verb == "send" })
+	g.script = slices.Insert(g.script, first, steps...)
 }
 
 // plainPayload returns what an application without templates would send. The text comes late, where a summary would cut it.
