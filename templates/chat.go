@@ -63,7 +63,8 @@ func chatOf(subscription []byte) chat {
 
 // dialect returns the markup in which the values of a file are written for this chat.
 func (c chat) dialect(m markup) markup {
-	if c == noChat || m != markdown && m != commonMark {
+	isMarkdown := m == markdown || m == commonMark
+	if c == noChat || !isMarkdown {
 		return m
 	}
 	if c == slackChat || c == googleChat { // they would show every backslash
@@ -79,13 +80,20 @@ func (c chat) hasOwnEscapes(m markup) bool {
 
 // showsAsIs reports whether the chat reads no markup in a member of its request.
 func (c chat) showsAsIs(path []string, key string) bool {
-	if len(path) < 2 || path[1] != chathook.Member && (path[1] != "slack" || c == discordChat || c == teamsChat) {
+	if len(path) < 2 {
+		return false
+	}
+
+	readsSlack := c != discordChat && c != teamsChat
+	inRequest := path[1] == chathook.Member || (path[1] == "slack" && readsSlack)
+	if !inRequest {
 		return false
 	}
 
 	in := func(name string) bool { return slices.Contains(path, name) }
 	if c == discordChat {
-		return key != "content" && !in("fields") && (!in("embeds") || key != "title" && key != "description")
+		isEmbedText := in("embeds") && (key == "title" || key == "description")
+		return key != "content" && !in("fields") && !isEmbedText
 	}
 	if c == teamsChat {
 		inCard := in("body") || in("actions") || in("msteams")

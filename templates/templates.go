@@ -367,7 +367,7 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *templated) (prepared,
 
 	again := *j
 	again.untranslated = true
-	if again.prepare(&other, m) != nil || err == nil && again.refusal() != nil {
+	if again.prepare(&other, m) != nil || (err == nil && again.refusal() != nil) {
 		return result, err
 	}
 

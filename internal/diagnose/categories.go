@@ -93,8 +93,11 @@ func (r Reader) WaitWarnings(ctx context.Context, q store.Querier, w Waits) ([]s
 	}
 
 	text, err := r.missingReserve(ctx, q, rules, w.Tenant)
-	if err != nil || text == "" {
+	if err != nil {
 		return all, err
+	}
+	if text == "" {
+		return all, nil
 	}
 	return append(all, text+" "+reserveAdvice), nil
 }
@@ -124,7 +127,8 @@ func (rules categoryRules) expiryWarnings(tenant *string) (all []string) {
 // missingReserve describes one backlog limit that has no reserve and that quiet hours can fill, or returns "".
 func (r Reader) missingReserve(ctx context.Context, q store.Querier, rules categoryRules, tenant *string) (string, error) {
 	quiet := rules.quietCategories()
-	if len(quiet) == 0 || tenant != nil && *tenant == "" { // jobs without a tenant have no limits
+	withoutTenant := tenant != nil && *tenant == "" // such jobs have no limits
+	if len(quiet) == 0 || withoutTenant {
 		return "", nil
 	}
 
@@ -223,7 +227,10 @@ func (r Reader) reserveReminders(ctx context.Context) []Reminder {
 	}
 
 	text, err := r.missingReserve(ctx, r.Pool, rules, nil)
-	if err != nil || text == "" {
+	if err != nil {
+		return nil
+	}
+	if text == "" {
 		return nil
 	}
 	return []Reminder{{Code: "no_reserve", Text: text, Do: reserveAdvice}}
