@@ -102,7 +102,8 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 	return rendered, nil
 }
 
-// keepCommonCopies sets the member cc or bcc to the addresses that every item has. Any other must not see all items.
+// keepCommonCopies sets the member cc or bcc to the templates' addresses that every item has. Any other must not see all items.
+// A digest never takes copies from its items' payloads.
 func (j *job) keepCommonCopies(digest members, name string, items []item) {
 	has := func(it item) bool { return it.kept.hasAny(name) || it.rendered.hasAny(name) }
 	if !digest.hasAny(name) && !slices.ContainsFunc(items, has) {
@@ -117,7 +118,7 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 			for _, mailbox := range suppression.Copies(members{name: list}.encode()) {
 				own[address.Canonical("EMAIL", mailbox)] = true
 			}
-			if payloads.IsEmpty(written) {
+			if payloads.IsEmpty(written) && !it.kept.hasAny(name) {
 				written = list
 			}
 		}
@@ -135,7 +136,7 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 	}
 
 	for _, n := range holders {
-		if n < len(items) {
+		if n < len(items) || digest[name] == nil {
 			j.add(note{text: "the digest left out its items' " + name + ", who must not see the other items", normalInDigest: true})
 		}
 	}
