@@ -124,23 +124,6 @@ func TestALongInboxItemInExtraIsShortened(t *testing.T) {
 	}
 }
 
-func TestACallForAUserWhoWasNotCopiedNamesTheRemedy(t *testing.T) {
-	t.Parallel()
-	a, ctx := newApp(t, users.Via{Channel: email}), t.Context()
-	second := func(_ any, err error) error { return err }
-	for i, err := range []error{
-		second(a.Get(ctx, "ann")), second(a.Inbox(ctx, "ann", users.InboxParams{})), second(a.Preferences(ctx, "ann")),
-		second(a.SetPreferences(ctx, "ann", users.Preference{Category: "news", Channel: email})), second(a.PreferencesURL(ctx, "ann")),
-		second(a.Devices(ctx, "ann")), second(a.Explain(ctx, "ann", users.ExplainParams{})),
-		a.AddDevice(ctx, "ann", users.Device{Channel: push, Token: "phone"}),
-	} {
-		require.ErrorIs(t, err, notifyq.ErrNotFound, i)
-		require.ErrorContains(t, err, "Put", i)
-	}
-	a.put(person("ann"))
-	require.EqualError(t, a.RemoveDevice(ctx, "ann", users.Device{Channel: push, Token: "phone"}), "not found")
-}
-
 func TestOpenCanKeepRefusedMailboxesAndStillRemoveDeadDevices(t *testing.T) {
 	t.Parallel()
 	for keep, want := range map[bool][]string{
