@@ -319,7 +319,7 @@ func haveSameDetails(items []item, of func(item) members) bool {
 	})
 }
 
-// A shownWord is a word or a link in a message.
+// A shownWord is a word, an emoji, a link or an image in a message.
 type shownWord struct {
 	part string // "text", "html", or "" for anywhere
 	word string
@@ -329,7 +329,7 @@ func shownWords(m members) map[shownWord]bool {
 	isSeparator := func(r rune) bool {
 		return unicode.IsSpace(r) || strings.ContainsRune(`"<>()[]|、。，：「」（）`, r)
 	}
-	isPunctuation := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsNumber(r) }
+	isPunctuation := func(r rune) bool { return !unicode.In(r, unicode.Letter, unicode.Number, unicode.So) }
 
 	shown := map[shownWord]bool{}
 	add := func(part, s string) {
@@ -345,12 +345,24 @@ func shownWords(m members) map[shownWord]bool {
 	add("text", cmp.Or(text(m["text"]), text(m["body"])))
 	if page := text(m["html"]); page != "" {
 		add("html", textOf(page))
+		add("html", imagesOf(page))
 	}
 	add("", string(m["attachments"]))
 	for _, value := range m.details() {
 		add("", valuesOf(value))
 	}
 	return shown
+}
+
+// imagesOf returns the addresses of a page's images, separated by spaces.
+func imagesOf(page string) string {
+	var sources []string
+	for t := range tokens(page) {
+		if t.starts() && t.Data == "img" {
+			sources = append(sources, t.attr("src"))
+		}
+	}
+	return strings.Join(sources, " ")
 }
 
 // valuesOf returns the strings and numbers of a JSON value, separated by spaces.

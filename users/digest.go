@@ -45,7 +45,27 @@ func (h *hooks) beginChosen(ctx context.Context, d *notifyq.Delivery) {
 	if h.c.cfg.Templates == nil && !digest.HasTemplates(d.Payload) {
 		choice.JoinErr = joinPlainItems(d, choice.Title)
 		choice.Plain = d.Payload
+		if choice.JoinErr != nil {
+			d.Payload = markSummary(d.Payload)
+		}
 	}
+}
+
+// summaryMark is an invisible character. It starts the text of a summary that must not be sent, and so reveals a hook that has
+// rewritten that text.
+const summaryMark = "\u2063"
+
+func markSummary(summary []byte) []byte {
+	marked := map[string]json.RawMessage{}
+	for name, value := range strictjson.Members(summary) {
+		marked[name] = value
+		if name == "text" && value[0] == '"' {
+			marked[name] = append([]byte(`"`+summaryMark), value[1:]...)
+		}
+	}
+
+	encoded, _ := json.Marshal(marked) // the members are valid
+	return encoded
 }
 
 // joinPlainItems leaves d unchanged if it fails.
@@ -98,7 +118,7 @@ func finishChosen(ctx context.Context, d *notifyq.Delivery) error {
 	return nil
 }
 
-// isBasedOn reports whether a hook has only changed a digest's payload. It then still has the items or the text.
+// isBasedOn reports whether a hook has only changed a digest's payload. It then still has the items, the mark or the text.
 func isBasedOn(payload, given []byte) bool {
 	if !strictjson.Valid(payload) {
 		return false
@@ -108,5 +128,6 @@ func isBasedOn(payload, given []byte) bool {
 	_ = json.Unmarshal(given, &before) // a member of another type stays empty
 	_ = json.Unmarshal(payload, &after)
 	hasItems := strictjson.Member(payload, "digest") != nil
-	return hasItems || strings.Contains(after.Text, before.Text)
+	hasMark := bytes.Contains(strictjson.AppendCanonical(nil, payload), []byte(summaryMark))
+	return hasItems || hasMark || strings.Contains(after.Text, before.Text)
 }

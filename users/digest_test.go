@@ -100,6 +100,7 @@ func TestAChosenDigestLosesNothing(t *testing.T) {
 	const subject = `{{define "subject"}}Hi{{end}}`
 	const markdown = `{{define "markup"}}markdown{{end}}`
 	const button = `{{define "html"}}{{template "content" .}}<a href="` + commentLink + `">Open</a>{{end}}`
+	const image = `{{define "html"}}{{template "content" .}}<img src="` + commentLink + `">{{end}}`
 	long := strings.Repeat("word ", 120)
 
 	for name, c := range map[string]struct {
@@ -128,6 +129,11 @@ func TestAChosenDigestLosesNothing(t *testing.T) {
 		"link in the layout": {
 			email,
 			files{"layout.tmpl": button, "news/email.tmpl": oneComment + `{{define "html"}}<p>Hi</p>{{end}}`},
+			"", "html", 0, 1,
+		},
+		"image in the layout": {
+			email,
+			files{"layout.tmpl": image, "news/email.tmpl": oneComment + `{{define "html"}}<p>Hi</p>{{end}}`},
 			"", "html", 0, 1,
 		},
 		"link of the oldest item": {
@@ -239,6 +245,36 @@ func TestAHookThatRewritesLinksLosesNoneInAChosenDigest(t *testing.T) {
 
 	require.Equal(t, []string{"phone /short/a\n/short/c", "phone /short/b"}, a.run(nextDay))
 	require.ElementsMatch(t, []string{`{"url":"/short/1"}`, `{"url":"/short/2"}`}, a.members("data"))
+}
+
+func TestAHookThatRebuildsEveryPayloadGetsNoSummarySent(t *testing.T) {
+	t.Parallel()
+	a := newDailyApp(t, sms, nil)
+	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+		var m struct{ Text string }
+		if err := json.Unmarshal(d.Payload, &m); err != nil {
+			return err
+		}
+
+		d.Payload = fmt.Appendf(nil, `{"text":%q}`, strings.ToUpper(m.Text))
+		return nil
+	}
+	long := strings.Repeat("x", 900)
+	a.notifyWith("a", sms, `{"text":"`+long+`KEY"}`)
+	a.notifyWith("b", sms, `{"text":"`+long+`KEY"}`)
+
+	start := annPhone + " " + strings.ToUpper(long)
+	require.Equal(t, []string{start + "A", start + "B"}, a.run(nextDay))
+}
+
+func TestAChosenDigestKeepsEachItemsEmoji(t *testing.T) {
+	t.Parallel()
+	const reaction = `{{if eq .Data.text "a"}}👍{{else}}👎{{end}}`
+	a := newDailyApp(t, sms, files{"news/sms.tmpl": `{{range .Items}}{{.Data.text}} {{end}}` + reaction})
+	a.notify(news("a", "ann"))
+	a.notify(news("b", "ann"))
+
+	require.Equal(t, []string{annPhone + " a 👍\nb 👎"}, a.run(nextDay))
 }
 
 func TestALargeDigestIsSplitOnce(t *testing.T) {

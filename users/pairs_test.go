@@ -242,6 +242,7 @@ func newBusySite(t *testing.T) *site {
 	require.NoError(t, s.queue.Group("paused").Pause(s.ctx, byTest))
 
 	due := headlineFor("due", "ann")
+	due.Group = "thread"
 	due.SendAt = time.Now().Add(time.Hour)
 	require.NoError(t, errorOf(s.Notify(s.ctx, due)))
 	require.NoError(t, notifyqtest.Advance(s.ctx, s.db.Pool, s.db.Schema, 2*time.Hour))
