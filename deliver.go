@@ -22,7 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/intake/core"
-	"github.com/notifyq/notifyq/internal/intake/delivery"
+	"github.com/notifyq/notifyq/internal/intake/deliveryreport"
 	"github.com/notifyq/notifyq/internal/policy/allowlist"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
@@ -254,8 +254,8 @@ func channelNames(configs []engine.ChannelConfig) []string {
 
 const defaultReportWait = 15 * time.Second
 
-func (w *Worker) reportCheck(pool *pgxpool.Pool) delivery.Check {
-	return delivery.Check{Store: w.store, Pool: pool, Wait: w.cfg.reportWait, Every: w.cfg.RecoveryInterval, Events: w.cfg.RecordEvents}
+func (w *Worker) reportCheck(pool *pgxpool.Pool) deliveryreport.Check {
+	return deliveryreport.Check{Store: w.store, Pool: pool, Wait: w.cfg.reportWait, Every: w.cfg.RecoveryInterval, Events: w.cfg.RecordEvents}
 }
 
 func (cfg *WorkerConfig) reportWait(job *store.Claimed, expected bool) time.Duration {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/core"
@@ -229,8 +229,8 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 					subject = "the default policy for this tenant"
 				}
 				hidesNothing := def.Essential && old.Row.Override != row.Override
-				if lost := old.Lost(next, loss.Removed); lost != nil && !hidesNothing {
-					warning = loss.Warning(subject, lost) + " To change only some fields, use Policies.Update, PATCH or notifyq policies update."
+				if lost := old.Lost(next, settingdiff.Removed); lost != nil && !hidesNothing {
+					warning = settingdiff.Warning(subject, lost) + " To change only some fields, use Policies.Update, PATCH or notifyq policies update."
 				}
 				return row.Rules, nil
 			})
@@ -556,7 +556,7 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 			if len(removed) > 0 && core.WarningsOf(ctx) == nil { // the log must have no address
 				removed = []string{fmt.Sprintf("%d of its entries", len(removed))}
 			}
-			core.Warn(ctx, c.log, "set senders", loss.Warning("the whole list of senders", removed))
+			core.Warn(ctx, c.log, "set senders", settingdiff.Warning("the whole list of senders", removed))
 		},
 	})
 }

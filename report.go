@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/intake/delivery"
+	"github.com/notifyq/notifyq/internal/intake/deliveryreport"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
 	"github.com/notifyq/notifyq/internal/postgres/replica"
 	"github.com/notifyq/notifyq/internal/store"
@@ -155,7 +155,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	case len(reports) > MaxReports:
 		return total, invalid("reports", "must have at most 10,000 items")
 	}
-	batch := make([]delivery.Report, len(reports))
+	batch := make([]deliveryreport.Report, len(reports))
 	for i := range reports {
 		if err := reports[i].check(fmt.Sprintf("reports[%d].", i)); err != nil {
 			return total, err
@@ -170,7 +170,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	if err != nil {
 		return total, databaseError("record reports", err)
 	}
-	if i := slices.IndexFunc(batch, func(r delivery.Report) bool { return r.Widened }); i >= 0 && !c.warnedOfList.Swap(true) {
+	if i := slices.IndexFunc(batch, func(r deliveryreport.Report) bool { return r.Widened }); i >= 0 && !c.warnedOfList.Swap(true) {
 		c.log.Warn("operation.warning", "action", "record reports", "jobId", batch[i].JobID, "warning",
 			"A recipient left one of a vendor's lists, and is suppressed in all categories because the job has none. Give list mail a category.")
 	}
@@ -182,7 +182,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 
 func (r *Report) check(field string) error {
 	switch {
-	case !delivery.IsKind(string(r.Kind)):
+	case !deliveryreport.IsKind(string(r.Kind)):
 		return invalid(field+"Kind", "must be a known kind of report")
 	case r.JobID == uuid.Nil && r.ProviderID == "" && r.Address == "":
 		return invalid(field+"JobID", "must be set if ProviderID and Address are empty")
@@ -199,7 +199,7 @@ func (r *Report) check(field string) error {
 	)
 }
 
-func (c *Client) normalizeReport(r *Report) delivery.Report {
+func (c *Client) normalizeReport(r *Report) deliveryreport.Report {
 	channel := c.knownChannel(r.Channel)
 	row := store.Report{
 		ReportID: store.ReportID{JobID: r.JobID}, Kind: string(r.Kind), Provider: r.Provider, ProviderID: cleanText(r.ProviderID, 255),
@@ -213,7 +213,7 @@ func (c *Client) normalizeReport(r *Report) delivery.Report {
 			row.RecipientKey = c.recipientKey(channel, r.Address)
 		}
 	}
-	return delivery.Report{Report: row, EventID: r.EventID, International: c.international}
+	return deliveryreport.Report{Report: row, EventID: r.EventID, International: c.international}
 }
 
 // knownChannel corrects the case of a configured channel's name, because a report for "email" would suppress nothing on EMAIL.
@@ -225,14 +225,14 @@ func (c *Client) knownChannel(name Channel) Channel {
 	return c.cfg.Channels[i]
 }
 
-func countRecorded(batch []delivery.Report) (total RecordedReports) {
+func countRecorded(batch []deliveryreport.Report) (total RecordedReports) {
 	for i := range batch {
 		switch batch[i].Result {
-		case delivery.Stored:
+		case deliveryreport.Stored:
 			total.Stored++
-		case delivery.Duplicate:
+		case deliveryreport.Duplicate:
 			total.Duplicates++
-		case delivery.Ignored:
+		case deliveryreport.Ignored:
 			total.Ignored++
 		}
 		if batch[i].Settled {
@@ -243,18 +243,18 @@ func countRecorded(batch []delivery.Report) (total RecordedReports) {
 }
 
 // commitReports returns a copy of the batch with its results.
-func (c *Client) commitReports(ctx context.Context, batch []delivery.Report) (done []delivery.Report, err error) {
+func (c *Client) commitReports(ctx context.Context, batch []deliveryreport.Report) (done []deliveryreport.Report, err error) {
 	err = c.inTx(ctx, func(tx store.Querier) error {
 		done = slices.Clone(batch)
-		return delivery.Record(ctx, c.store, tx, done)
+		return deliveryreport.Record(ctx, c.store, tx, done)
 	})
 	return done, err
 }
 
 // reportCommits lets concurrent calls share a transaction, because most vendors send one report per request.
 type (
-	reportCommits = groupcommit.Group[[]delivery.Report, []delivery.Report]
-	reportCall    = groupcommit.Call[[]delivery.Report, []delivery.Report]
+	reportCommits = groupcommit.Group[[]deliveryreport.Report, []deliveryreport.Report]
+	reportCall    = groupcommit.Call[[]deliveryreport.Report, []deliveryreport.Report]
 )
 
 func newReportCommits(c *Client) *reportCommits {
@@ -267,7 +267,7 @@ func newReportCommits(c *Client) *reportCommits {
 }
 
 func (c *Client) commitReportCalls(ctx context.Context, calls []*reportCall) (separate []*reportCall) {
-	var all []delivery.Report
+	var all []deliveryreport.Report
 	for _, call := range calls {
 		all = append(all, call.Request...)
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/digest"
@@ -164,7 +164,7 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 }
 
 // render sets r.Message, and compares it with the record. set is nil if the job needs no templates.
-func (r *Revealed) render(set *sample.Source, state store.RenderState) error {
+func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) error {
 	j, was := &r.Job, state.Rendering
 	var link, version string
 	if was.LinkBytes > 0 {
@@ -172,7 +172,7 @@ func (r *Revealed) render(set *sample.Source, state store.RenderState) error {
 	}
 	payload, err := r.withoutItems(was.Omitted)
 	if err == nil && set != nil {
-		job := &sample.Job{
+		job := &templateaccess.Job{
 			Channel: string(j.Channel), User: j.User, Category: j.Category, TimeZone: was.TimeZone, Link: link, Essential: was.Essential,
 			FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)), Payload: payload, IsDigest: j.DigestSize > 0, DigestKey: j.Digest.Key,
 			PolicyZone:  *cmp.Or(was.PolicyZone, new("UTC")),
@@ -185,7 +185,7 @@ func (r *Revealed) render(set *sample.Source, state store.RenderState) error {
 				return *state.Unread, nil
 			},
 		}
-		payload, version, err = sample.Display(set, job)
+		payload, version, err = templateaccess.Display(set, job)
 		if job.UsedZone && j.User != "" && was.Version == "" {
 			r.note("Times are shown in " + cmp.Or(was.TimeZone, job.PolicyZone, "UTC or with their own offset") + ", which may not be the user's time zone.")
 		}

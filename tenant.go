@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/diagnose"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
@@ -248,7 +248,7 @@ type StoredLimits struct {
 // removed limits; see [Client.WithWarnings].
 func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op Operation) error {
 	var warning string
-	_, err := ls.Update(ctx, tenant, func(l *TenantLimits) { warning = loss.Replace("all limits", l, limits) }, op)
+	_, err := ls.Update(ctx, tenant, func(l *TenantLimits) { warning = settingdiff.Replace("all limits", l, limits) }, op)
 	if err == nil {
 		core.Warn(ctx, ls.c.log, "change limits", warning)
 	}
@@ -466,7 +466,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 				return none{}, invalid("Channel", "at most 100 channels can have a budget")
 			case b.Daily > 0:
 				budgets[name] = store.Quota{Daily: b.Daily, Reserve: b.Reserve}
-				removed = loss.Of(old.Quotas[name], budgets[name], loss.Removed)
+				removed = settingdiff.Of(old.Quotas[name], budgets[name], settingdiff.Removed)
 			}
 			target.Budgets = slices.Collect(maps.Keys(budgets))
 			return none{}, c.store.SetBudgets(ctx, q, budgets, name, store.By(op))
@@ -475,7 +475,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			c.log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
 			if b.Daily > 0 {
 				c.warn(ctx, "set budget", target)
-				core.Warn(ctx, c.log, "set budget", loss.Warning("the whole budget", removed))
+				core.Warn(ctx, c.log, "set budget", settingdiff.Warning("the whole budget", removed))
 			}
 		},
 	})

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/policy/diagnosis"
+	"github.com/notifyq/notifyq/internal/policy/holdtext"
 )
 
 // maxHolds limits the holds that the page lists.
@@ -80,7 +80,7 @@ type channelsPage struct {
 
 // Describe summarizes a hold in one sentence.
 func (channelsPage) Describe(h notifyq.Hold) string {
-	return diagnosis.Hold{
+	return holdtext.Hold{
 		Channel: string(h.Channel), Scope: string(h.Scope), Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: h.Destination,
 		CircuitOpen: h.CircuitOpen, Cause: h.Cause, Provider: h.Provider, FailedOver: h.FailedOver,
 	}.Summary() + "."

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
@@ -152,7 +152,7 @@ func (s *site) saveLimits(req *request) error {
 	if len(form.Errors) == 0 {
 		_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
 			limits.Paused = l.Paused
-			warning = loss.Replace("all limits", l, limits)
+			warning = settingdiff.Replace("all limits", l, limits)
 		}, op)
 	}
 	if err := form.recordInvalid(err); err != nil {

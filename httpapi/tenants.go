@@ -14,7 +14,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/server/auth"
 	"github.com/notifyq/notifyq/internal/server/route"
 	"github.com/notifyq/notifyq/internal/wire/api"
@@ -116,7 +116,7 @@ func changeLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var warning string
 	done, err := updateLimits(ctx, c, reason, func(l *notifyq.TenantLimits) {
 		if c.Request.Method == http.MethodPut {
-			warning = loss.Replace("all limits", l, given)
+			warning = settingdiff.Replace("all limits", l, given)
 		} else {
 			_, _ = decodeLimits(c, l, channels...) // validated above
 		}

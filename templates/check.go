@@ -18,7 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/textfile"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -44,7 +44,7 @@ const (
 )
 
 // samples keeps the embedded field unexported.
-type samples = sample.Source
+type samples = templateaccess.Source
 
 var (
 	topVariable   = regexp.MustCompile(`^\$?\.Data\.(\w+)$`)

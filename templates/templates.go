@@ -14,7 +14,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -80,7 +80,7 @@ func New(cfg Config) (*Set, error) {
 		cfg.Logger = slog.Default()
 	}
 	s := &Set{cfg: cfg}
-	s.samples = sample.NewSource(s.preview, func() map[string][]string {
+	s.samples = templateaccess.NewSource(s.preview, func() map[string][]string {
 		l, _ := s.current() // while a file is broken, it is the previous version
 		return l.stems
 	}, s.unusedNames, s.display, s.renderItem)
@@ -122,7 +122,7 @@ func (s *Set) current() (*library, error) {
 func (s *Set) Attach(cfg *notifyq.ClientConfig) {
 	stages := core.Of(cfg)
 	stages.Render = s.renderValid
-	stages.Templates = sample.SourceOf(s)
+	stages.Templates = templateaccess.SourceOf(s)
 	s.wrapValidators(cfg)
 }
 
@@ -211,7 +211,7 @@ type itemOptions struct {
 	chosen       bool
 }
 
-func (s *Set) renderItem(i *sample.Item) ([]byte, error) {
+func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
 	n := notifyq.Notification{Channel: notifyq.Channel(i.Channel), Tenant: i.Tenant, TimeZone: i.TimeZone, Sensitive: i.Sensitive, Payload: i.Payload}
 	if i.InDigest {
 		n.Digest = &notifyq.Digest{}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/locale"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/unicode15"
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 )
@@ -75,7 +75,7 @@ func (j *job) digestWords(language string, n int) locale.Words {
 }
 
 // display renders a stored job as a worker does, but logs nothing.
-func (s *Set) display(j *sample.Job) (payload []byte, version string, err error) {
+func (s *Set) display(j *templateaccess.Job) (payload []byte, version string, err error) {
 	d := notifyq.Delivery{
 		Channel: notifyq.Channel(j.Channel), User: j.User, Category: j.Category, TimeZone: j.TimeZone, UnsubscribeURL: j.Link,
 		Essential: j.Essential, FirstAttemptAt: j.FirstAttemptAt, Payload: j.Payload, DigestKey: j.DigestKey,

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
@@ -168,7 +168,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	var removed []string
 	err := c.write(ctx, "set category", func(q store.Querier) error {
 		all, err := c.lockCategories(ctx, q)
-		removed = loss.Of(all[name], cat, loss.Removed)
+		removed = settingdiff.Of(all[name], cat, settingdiff.Removed)
 		if old := all[name]; err != nil || old.Title == cat.Title && old.Description == cat.Description && slices.Equal(old.Via, cat.Via) {
 			return err
 		}
@@ -181,7 +181,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 			c.warnOfWaits(ctx, "set category", name)
 		}
 		if removed != nil {
-			c.warnAlways(ctx, "set category", loss.Warning(fmt.Sprintf("the whole category %q", name), removed))
+			c.warnAlways(ctx, "set category", settingdiff.Warning(fmt.Sprintf("the whole category %q", name), removed))
 		}
 	}
 	return err

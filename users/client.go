@@ -36,7 +36,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/keyring"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/textrule"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
@@ -133,7 +133,7 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	}
 	added := core.Users{Directory: directory{c}, PlainTemplates: plainTemplates}
 	if cfg.Templates != nil {
-		added.Templates = sample.SourceOf(cfg.Templates)
+		added.Templates = templateaccess.SourceOf(cfg.Templates)
 		added.MissingFiles = c.missingFiles
 	}
 	internals.SetUsers(added)

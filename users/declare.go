@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -93,7 +93,7 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 			return nil, err
 		}
 	}
-	warnings = append(warnings, cat.warning(func(next Category, kind loss.Kind) []string { return loss.Of(cat.old, next, kind) }))
+	warnings = append(warnings, cat.warning(func(next Category, kind settingdiff.Kind) []string { return settingdiff.Of(cat.old, next, kind) }))
 
 	p := declaring[policy.Rules]{subject: fmt.Sprintf("policy %q", name), history: history["set_policy"], next: rules}
 	p.old, p.exists = policy.Decode(row).Rules, row.Rules != ""
@@ -135,7 +135,7 @@ func (d *declaring[T]) supersedes() bool {
 }
 
 // warning describes what the declaration loses or leaves alone, or returns "". lost compares old with another value.
-func (d *declaring[T]) warning(lost func(T, loss.Kind) []string) string {
+func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
 	next, last := declarationOf(d.next), ""
 	if len(d.history) > 0 {
 		last = d.history[len(d.history)-1]
@@ -144,7 +144,7 @@ func (d *declaring[T]) warning(lost func(T, loss.Kind) []string) string {
 		if len(values) == 0 {
 			return ""
 		}
-		return fmt.Sprintf(format, d.subject, loss.List(values))
+		return fmt.Sprintf(format, d.subject, settingdiff.List(values))
 	}
 	switch {
 	case d.isStored(next) || !d.exists && last == "":
@@ -156,18 +156,18 @@ func (d *declaring[T]) warning(lost func(T, loss.Kind) []string) string {
 	case !d.isStored(last):
 		const format = "A new declaration of the %s replaced an operator's change. It had %s. Declare the values that should stay."
 		// The history has only hashes. If this finds the last declaration, it shows exactly what the operator changed or removed.
-		for mix := range loss.Mixes(d.old, d.next) {
+		for mix := range settingdiff.Mixes(d.old, d.next) {
 			if declarationOf(mix) == last {
-				return describe(format, lost(mix, loss.Changed))
+				return describe(format, lost(mix, settingdiff.Changed))
 			}
 		}
-		return describe(format, lost(d.next, loss.Replaced))
+		return describe(format, lost(d.next, settingdiff.Replaced))
 	case !slices.Contains(d.history, next): // an ordinary deployment
 		return ""
 	}
-	kind := loss.Replaced
+	kind := settingdiff.Replaced
 	if slices.Index(d.history, next) < slices.Index(d.history, last) { // it also undoes what the newer one removed
-		kind = loss.Changed
+		kind = settingdiff.Changed
 	}
 	return describe("The %s returned to a declaration that was used before. It had %s. If this process is outdated, restart a current one.", lost(d.next, kind))
 }

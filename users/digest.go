@@ -14,7 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -24,9 +24,9 @@ import (
 )
 
 // plainTemplates returns a set with only the built-in formats of a digest.
-var plainTemplates = sync.OnceValue(func() *sample.Source {
+var plainTemplates = sync.OnceValue(func() *templateaccess.Source {
 	set, _ := templates.New(templates.Config{FS: embed.FS{}, Reload: true}) // with Reload, an empty directory is no error
-	return sample.SourceOf(set)
+	return templateaccess.SourceOf(set)
 })
 
 // beginChosen makes templates join the items of a chosen digest in full, also if the application's hook calls them. Without
@@ -75,7 +75,7 @@ func joinPlainItems(d *notifyq.Delivery, title string) error {
 		return err
 	}
 
-	joined, _, err := sample.Display(plainTemplates(), &sample.Job{
+	joined, _, err := templateaccess.Display(plainTemplates(), &templateaccess.Job{
 		Channel:     string(d.Channel),
 		Link:        d.UnsubscribeURL,
 		DigestKey:   d.DigestKey,

@@ -16,7 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	policy "github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/policy/members"
@@ -208,7 +208,7 @@ func (p *payloads) canJoin(u *User, channel notifyq.Channel) bool {
 		return false
 	}
 
-	item := &sample.Item{
+	item := &templateaccess.Item{
 		Channel:  string(channel),
 		Tenant:   p.tenant,
 		TimeZone: u.TimeZone,
@@ -217,12 +217,12 @@ func (p *payloads) canJoin(u *User, channel notifyq.Channel) bool {
 		Payload:  extra,
 	}
 	if p.set == nil {
-		_, err := sample.RenderItem(plainTemplates(), item)
+		_, err := templateaccess.RenderItem(plainTemplates(), item)
 		return err == nil
 	}
 
 	item.Payload = p.unshared(extra, u)
-	_, err := sample.RenderItem(p.set, item)
+	_, err := templateaccess.RenderItem(p.set, item)
 	return err == nil
 }
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/declared"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/unsubscribe"
@@ -243,10 +243,10 @@ func (c *Client) checkFiles(category string, names []string, channels []notifyq.
 	case len(names) == 0:
 		names = []string{category}
 	}
-	files := sample.Files(c.cfg.Templates)
+	files := templateaccess.Files(c.cfg.Templates)
 	for _, name := range names {
 		for _, channel := range channels {
-			own := sample.Stem(string(channel))
+			own := templateaccess.Stem(string(channel))
 			if !slices.ContainsFunc(files[name], func(stem string) bool { return covers(notifyq.Channel(stem), notifyq.Channel(own)) }) {
 				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s", name, own, channel))
 			}

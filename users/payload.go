@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
@@ -101,7 +101,7 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 		p.dropUnserved(category, audience)
 		return nil
 	}
-	stems := sample.Files(p.set)[p.notice.Template]
+	stems := templateaccess.Files(p.set)[p.notice.Template]
 	if len(audience) == 0 || content.HasReference(p.notice.Data) { // the client's validators expand references
 		return nil
 	}
@@ -109,7 +109,7 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 		if !p.notice.uses(channel) {
 			continue
 		}
-		serving := sample.Serving(stems, string(channel))
+		serving := templateaccess.Serving(stems, string(channel))
 		if len(serving) == 0 {
 			p.missing = append(p.missing, channel)
 		}
@@ -160,11 +160,11 @@ func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Chann
 func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
 	spellings, serves := map[string]bool{}, false
 	for channel := range p.notice.Extra {
-		spellings[sample.Stem(string(channel))], serves = true, serves || channel != Inbox && category.via(channel) != nil
+		spellings[templateaccess.Stem(string(channel))], serves = true, serves || channel != Inbox && category.via(channel) != nil
 	}
 	for _, a := range audience {
 		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool {
-			lacking := serves && category.via(c.channel) != nil && p.extra(c.channel) == nil && !spellings[sample.Stem(string(c.channel))]
+			lacking := serves && category.via(c.channel) != nil && p.extra(c.channel) == nil && !spellings[templateaccess.Stem(string(c.channel))]
 			if lacking {
 				a.unserved = append(a.unserved, c.channel)
 				p.warn(c.channel, "Extra has no payload for this channel, so it was skipped")
@@ -349,14 +349,14 @@ func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channe
 	if channel == Inbox {
 		return p.renderInbox(payload, u, false)
 	}
-	rendered, err := sample.RenderItem(p.set, &sample.Item{
+	rendered, err := templateaccess.RenderItem(p.set, &templateaccess.Item{
 		Channel: string(channel), Payload: payload, TimeZone: u.TimeZone, InDigest: digest != nil, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
 	})
 	return rendered, renamed("Template", err)
 }
 
 func (p *payloads) renderInbox(payload []byte, u *User, untranslated bool) ([]byte, error) {
-	rendered, err := sample.RenderItem(p.set, &sample.Item{
+	rendered, err := templateaccess.RenderItem(p.set, &templateaccess.Item{
 		Channel: string(Inbox), Payload: payload, TimeZone: u.TimeZone, PolicyZone: p.zone,
 		Sensitive: p.notice.Sensitive, Tenant: p.tenant, Untranslated: untranslated,
 	})
@@ -373,7 +373,7 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 		return storedItem("Template", p.fitRendered(rendered))
 	}
 	item, err := try(false)
-	if err == nil || !p.lenient || !slices.Contains(sample.Files(p.set)[p.notice.Template], "inbox") {
+	if err == nil || !p.lenient || !slices.Contains(templateaccess.Files(p.set)[p.notice.Template], "inbox") {
 		return item, templateRefusal(err)
 	}
 	if item, _ = try(true); item != nil {
@@ -396,14 +396,14 @@ func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
 }
 
 // missingFiles compares each category with the template of the same name, for the health report.
-func (c *Client) missingFiles(ctx context.Context) (missing []sample.MissingFile, err error) {
+func (c *Client) missingFiles(ctx context.Context) (missing []templateaccess.MissingFile, err error) {
 	all, err := c.Categories(ctx)
-	files := sample.Files(c.cfg.Templates)
+	files := templateaccess.Files(c.cfg.Templates)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		stems, exists := files[name] // otherwise its notices name their templates
 		for _, channel := range new(all[name]).channels() {
-			if exists && len(sample.Serving(stems, string(channel))) == 0 {
-				missing = append(missing, sample.MissingFile{Category: name, Channel: string(channel)})
+			if exists && len(templateaccess.Serving(stems, string(channel))) == 0 {
+				missing = append(missing, templateaccess.MissingFile{Category: name, Channel: string(channel)})
 			}
 		}
 	}

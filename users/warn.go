@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
 	"github.com/notifyq/notifyq/internal/base/suggest"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/diagnose"
@@ -141,7 +141,7 @@ func (c *Client) warnOfRemovedFields(ctx context.Context, rows []*userRow) {
 	}
 	slices.Sort(fields)
 	if fields != nil {
-		c.warn(ctx, "put users", loss.Warning("a stored user", slices.Compact(fields)))
+		c.warn(ctx, "put users", settingdiff.Warning("a stored user", slices.Compact(fields)))
 	}
 }
 

@@ -8,20 +8,20 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
-	"github.com/notifyq/notifyq/internal/policy/diagnosis"
+	"github.com/notifyq/notifyq/internal/policy/holdtext"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
 // Hold is an open circuit or a lowered rate. The fields are documented on notifyq.Hold.
 type Hold struct {
-	diagnosis.Hold
+	holdtext.Hold
 	JobID          uuid.UUID
 	Since, ProbeAt time.Time
 }
 
 // HoldFromRow converts a stored hold.
 func HoldFromRow(r *store.HoldRow) Hold {
-	h := Hold{JobID: r.Job, Since: r.Since, Hold: diagnosis.Hold{
+	h := Hold{JobID: r.Job, Since: r.Since, Hold: holdtext.Hold{
 		Channel: r.Channel, Scope: breaker.KindName(r.Kind), Tenant: r.Tenant,
 		AllTenants:  r.Kind == store.ScopeDestination || r.Kind == store.ScopeProvider,
 		CircuitOpen: r.Open, Cause: r.Cause, Provider: r.Provider, FailedOver: r.FailedOver,

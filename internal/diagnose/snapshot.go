@@ -11,7 +11,7 @@ import (
 	"github.com/notifyq/notifyq/internal/base/errorkind"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/registration"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/tenant"
 	"github.com/notifyq/notifyq/internal/store"
@@ -31,7 +31,7 @@ type HealthParams struct {
 	// Own holds settings of the caller that are compared even though it is not registered.
 	Own []registration.Setting
 	// MissingFiles is nil unless the caller has users and templates.
-	MissingFiles func(context.Context) ([]sample.MissingFile, error)
+	MissingFiles func(context.Context) ([]templateaccess.MissingFile, error)
 }
 
 // Health checks the queue. If no check completes, it returns an error together with a report that says so.
@@ -96,8 +96,8 @@ type snapshot struct {
 	results   []store.Results
 	rejected  []store.Rejection
 
-	processes    []store.Process      // only in the operator's snapshot
-	missingFiles []sample.MissingFile // likewise
+	processes    []store.Process              // only in the operator's snapshot
+	missingFiles []templateaccess.MissingFile // likewise
 	unreadable   []store.UnreadableEndpoint
 
 	requestsOverdue bool

@@ -287,7 +287,7 @@ type UsageCheck struct {
 var usageReadingColumns = columns[UsageReading]{
 	{"limit_key", "uuid", of(func(r *UsageReading) pgtype.UUID { return pgUUID(r.Key) })},
 	{"channel", "text", of(func(r *UsageReading) pgtype.Text { return text(r.Channel) })},
-	{"window_us", "bigint", of(func(r *UsageReading) pgtype.Int8 { return int8(micros(r.Window)) })},
+	{"window_us", "bigint", of(func(r *UsageReading) pgtype.Int8 { return pgInt8(micros(r.Window)) })},
 	{"latest", "int", of(func(r *UsageReading) pgtype.Int4 { return int4(r.Latest) })},
 }
 
@@ -371,7 +371,7 @@ var firstUsageColumns = columns[FirstAdmission]{
 	{"limit_key", "uuid", of(func(j *FirstAdmission) pgtype.UUID { return pgtype.UUID{Bytes: j.Key, Valid: !j.UsageOnly} })},
 	{"usage_key", "uuid", of(func(j *FirstAdmission) pgtype.UUID { return pgUUID(j.Usage.Key) })},
 	{"token", "uuid", of(func(j *FirstAdmission) pgtype.UUID { return pgUUID(j.Usage.Token) })},
-	{"keep", "bigint", of(func(j *FirstAdmission) pgtype.Int8 { return int8(micros(j.Usage.Keep)) })},
+	{"keep", "bigint", of(func(j *FirstAdmission) pgtype.Int8 { return pgInt8(micros(j.Usage.Keep)) })},
 	{"others", "int", of(func(j *FirstAdmission) pgtype.Int4 { return int4(j.OthersAllowed) })},
 }
 

@@ -136,7 +136,7 @@ func int2(n int16) pgtype.Int2 { return pgtype.Int2{Int16: n, Valid: true} }
 
 func int4(n int) pgtype.Int4 { return pgtype.Int4{Int32: int32(n), Valid: true} }
 
-func int8(n int64) pgtype.Int8 { return pgtype.Int8{Int64: n, Valid: true} }
+func pgInt8(n int64) pgtype.Int8 { return pgtype.Int8{Int64: n, Valid: true} }
 
 func boolean(b bool) pgtype.Bool { return pgtype.Bool{Bool: b, Valid: true} }
 

@@ -343,7 +343,7 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 var eventFailedColumns = columns[EventFailed]{
 	{"id", "uuid", of(func(f *EventFailed) pgtype.UUID { return pgUUID(f.ID) })},
 	{"token", "uuid", of(func(f *EventFailed) pgtype.UUID { return pgUUID(f.Token) })},
-	{"delay", "bigint", of(func(f *EventFailed) pgtype.Int8 { return int8(micros(f.Delay)) })},
+	{"delay", "bigint", of(func(f *EventFailed) pgtype.Int8 { return pgInt8(micros(f.Delay)) })},
 	{"error", "text", of(func(f *EventFailed) pgtype.Text { return optional(f.Error) })},
 	{"parked", "text", of(func(f *EventFailed) pgtype.Text { return optional(f.Parked) })},
 	{"endpoint", "text", of(func(f *EventFailed) pgtype.Text { return optional(f.Endpoint) })},
@@ -356,7 +356,7 @@ func releasedArgs(all []EventReleased) []any {
 	return []any{
 		column(all, func(r *EventReleased) pgtype.UUID { return pgUUID(r.ID) }),
 		column(all, func(r *EventReleased) pgtype.UUID { return pgUUID(r.Token) }),
-		column(all, func(r *EventReleased) pgtype.Int8 { return int8(micros(r.Delay)) }),
+		column(all, func(r *EventReleased) pgtype.Int8 { return pgInt8(micros(r.Delay)) }),
 		column(all, func(r *EventReleased) pgtype.Text { return optional(r.Disabled.Name) }),
 		column(all, func(r *EventReleased) pgtype.Text { return text(r.Disabled.Target) }),
 		column(all, func(r *EventReleased) pgtype.Text { return optional(r.DeferredFor) }),

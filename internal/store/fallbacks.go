@@ -40,7 +40,7 @@ type fallbackRow struct {
 
 var fallbackColumns = columns[fallbackRow]{
 	{"job", "uuid", of(func(f *fallbackRow) pgtype.UUID { return pgUUID(f.primary) })},
-	{"after_us", "bigint", of(func(f *fallbackRow) pgtype.Int8 { return int8(micros(f.After)) })},
+	{"after_us", "bigint", of(func(f *fallbackRow) pgtype.Int8 { return pgInt8(micros(f.After)) })},
 	{"channel", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.Channel) })},
 	{"recipient", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.Recipient) })},
 	{"recipient_key", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.RecipientKey) })},

@@ -68,14 +68,14 @@ var holdColumns = columns[Hold]{
 	{"kind", "smallint", of(func(h *Hold) pgtype.Int2 { return int2(int16(h.Kind)) })},
 	{"tenant", "text", of(func(h *Hold) pgtype.Text { return text(h.Tenant) })},
 	{"destination", "text", of(func(h *Hold) pgtype.Text { return text(h.Destination) })},
-	{"recipient", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(h.Recipient) })},
+	{"recipient", "bigint", of(func(h *Hold) pgtype.Int8 { return pgInt8(h.Recipient) })},
 	{"cause", "text", of(func(h *Hold) pgtype.Text { return text(h.Cause) })},
 	{"wide", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.Wide) })},
 	{"failed_over", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.FailedOver) })},
 	{"job_id", "uuid", of(func(h *Hold) pgtype.UUID { return pgUUID(h.Job) })},
-	{"probe_in", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(micros(h.ProbeIn)) })},
-	{"retry_in", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(micros(h.RetryIn)) })},
-	{"expires_in", "bigint", of(func(h *Hold) pgtype.Int8 { return int8(micros(h.ExpiresIn)) })},
+	{"probe_in", "bigint", of(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.ProbeIn)) })},
+	{"retry_in", "bigint", of(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.RetryIn)) })},
+	{"expires_in", "bigint", of(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.ExpiresIn)) })},
 }
 
 // Times are computed in a subquery because Citus refuses the clock in expressions over a row that is being updated.
@@ -237,7 +237,7 @@ func (s *Store) HoldsOn(ctx context.Context, pool *pgxpool.Pool, channel string,
 		column(scopes, func(s *Scope) pgtype.Int2 { return int2(int16(s.Kind)) }),
 		column(scopes, func(s *Scope) pgtype.Text { return text(s.Tenant) }),
 		column(scopes, func(s *Scope) pgtype.Text { return text(s.Destination) }),
-		column(scopes, func(s *Scope) pgtype.Int8 { return int8(s.Recipient) }))
+		column(scopes, func(s *Scope) pgtype.Int8 { return pgInt8(s.Recipient) }))
 }
 
 func readHolds(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (holds []HoldRow, err error) {

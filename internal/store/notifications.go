@@ -443,7 +443,7 @@ func readBackArgs(jobs []NewJob) []any {
 		column(jobs, func(j *NewJob) pgtype.Text { return text(j.Tenant) }),
 		column(jobs, func(j *NewJob) pgtype.Text { return text(j.Key) }),
 		column(jobs, func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.SendAt) }),
-		column(jobs, func(j *NewJob) pgtype.Int8 { return int8(micros(j.Delay)) }),
+		column(jobs, func(j *NewJob) pgtype.Int8 { return pgInt8(micros(j.Delay)) }),
 		column(jobs, func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.ExpiresAt) }),
 	}
 }

@@ -234,8 +234,8 @@ func readingArgs(all []Reading) []any {
 	return []any{
 		column(all, func(r *Reading) pgtype.UUID { return pgUUID(r.Key) }),
 		column(all, func(r *Reading) pgtype.Text { return text(r.Channel) }),
-		column(all, func(r *Reading) pgtype.Int8 { return int8(micros(r.Window)) }),
-		column(all, func(r *Reading) pgtype.Int8 { return int8(micros(r.Ahead)) }),
+		column(all, func(r *Reading) pgtype.Int8 { return pgInt8(micros(r.Window)) }),
+		column(all, func(r *Reading) pgtype.Int8 { return pgInt8(micros(r.Ahead)) }),
 		column(all, func(r *Reading) pgtype.Int4 { return int4(r.Past) }),
 		column(all, func(r *Reading) pgtype.Int4 { return int4(r.Near) }),
 		column(all, func(r *Reading) pgtype.Int4 { return int4(r.Last) }),

@@ -401,8 +401,8 @@ var endedColumns = columns[Ended]{
 	{"error", "text", of(func(f *Ended) pgtype.Text { return optional(f.Error) })},
 	{"error_code", "text", of(func(f *Ended) pgtype.Text { return optional(f.ErrorCode) })},
 	{"class", "text", of(func(f *Ended) pgtype.Text { return optional(f.Class) })},
-	{"started_ago", "bigint", of(func(f *Ended) pgtype.Int8 { return int8(micros(f.StartedAgo)) })},
-	{"lasted", "bigint", of(func(f *Ended) pgtype.Int8 { return int8(micros(f.Lasted)) })},
+	{"started_ago", "bigint", of(func(f *Ended) pgtype.Int8 { return pgInt8(micros(f.StartedAgo)) })},
+	{"lasted", "bigint", of(func(f *Ended) pgtype.Int8 { return pgInt8(micros(f.Lasted)) })},
 	{"effect", "text", of(func(f *Ended) pgtype.Text { return optional(f.Effect) })},
 	{"opt_out", "text", of(func(f *Ended) pgtype.Text { return optional(f.OptOut) })},
 }
@@ -413,12 +413,12 @@ func endedArgs(batch *Batch) []any { return endedColumns.args(batch.Ended, batch
 var retriedColumns = columns[Retried]{
 	{"id", "uuid", of(func(r *Retried) pgtype.UUID { return pgUUID(r.ID) })},
 	{"token", "uuid", of(func(r *Retried) pgtype.UUID { return pgUUID(r.Token) })},
-	{"delay", "bigint", of(func(r *Retried) pgtype.Int8 { return int8(micros(r.Delay)) })},
+	{"delay", "bigint", of(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.Delay)) })},
 	{"error", "text", of(func(r *Retried) pgtype.Text { return optional(r.Error) })},
 	{"error_code", "text", of(func(r *Retried) pgtype.Text { return optional(r.ErrorCode) })},
 	{"class", "text", of(func(r *Retried) pgtype.Text { return text(r.Class) })},
-	{"started_ago", "bigint", of(func(r *Retried) pgtype.Int8 { return int8(micros(r.StartedAgo)) })},
-	{"lasted", "bigint", of(func(r *Retried) pgtype.Int8 { return int8(micros(r.Lasted)) })},
+	{"started_ago", "bigint", of(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.StartedAgo)) })},
+	{"lasted", "bigint", of(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.Lasted)) })},
 	{"effect", "text", of(func(r *Retried) pgtype.Text { return optional(r.Effect) })},
 	{"refused", "boolean", of(func(r *Retried) pgtype.Bool { return boolean(r.Refused) })},
 	{"unanswered", "boolean", of(func(r *Retried) pgtype.Bool { return boolean(r.Unanswered) })},
@@ -434,7 +434,7 @@ var releasedColumns = columns[Released]{
 	{"error", "text", of(func(r *Released) pgtype.Text { return optional(r.Error) })},
 	{"error_code", "text", of(func(r *Released) pgtype.Text { return optional(r.ErrorCode) })},
 	{"refused", "boolean", of(func(r *Released) pgtype.Bool { return boolean(r.Refused) })},
-	{"delay", "bigint", of(func(r *Released) pgtype.Int8 { return int8(micros(r.Delay)) })},
+	{"delay", "bigint", of(func(r *Released) pgtype.Int8 { return pgInt8(micros(r.Delay)) })},
 	{"subqueue", "text", of(func(r *Released) pgtype.Text { return optional(r.Subqueue) })},
 }
 
@@ -445,5 +445,5 @@ var waitingColumns = columns[Waiting]{
 	{"token", "uuid", of(func(w *Waiting) pgtype.UUID { return pgUUID(w.Token) })},
 	{"waits_for", "text", of(func(w *Waiting) pgtype.Text { return text(w.For) })},
 	{"ends_at", "timestamptz", of(func(w *Waiting) pgtype.Timestamptz { return optionalTime(w.Until) })},
-	{"delay", "bigint", of(func(w *Waiting) pgtype.Int8 { return int8(micros(w.Delay)) })},
+	{"delay", "bigint", of(func(w *Waiting) pgtype.Int8 { return pgInt8(micros(w.Delay)) })},
 }

@@ -145,7 +145,7 @@ func (s *Store) ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel stri
 	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(resumeJobsSQL), channel,
 			column(successes, func(s *Success) pgtype.Text { return text(s.Scope) }),
-			column(successes, func(s *Success) pgtype.Int8 { return int8(micros(s.StartedAgo)) }),
+			column(successes, func(s *Success) pgtype.Int8 { return pgInt8(micros(s.StartedAgo)) }),
 			ResumeBatch).Query(collectIDs(&resumed))
 	})
 	return len(resumed), err

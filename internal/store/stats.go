@@ -343,8 +343,8 @@ func (s *Store) AddOutcomes(ctx context.Context, pool *pgxpool.Pool, worker uuid
 			column(all, func(t *Tally) pgtype.Int2 { return int2(t.Status) }),
 			column(all, func(t *Tally) pgtype.Text { return text(t.Channel) }),
 			column(all, func(t *Tally) pgtype.Int4 { return int4(int(min(t.Count, math.MaxInt32/2))) }),
-			column(all, func(t *Tally) pgtype.Int8 { return int8(t.Late) }),
-			column(all, func(t *Tally) pgtype.Int8 { return int8(t.MostLate) }))
+			column(all, func(t *Tally) pgtype.Int8 { return pgInt8(t.Late) }),
+			column(all, func(t *Tally) pgtype.Int8 { return pgInt8(t.MostLate) }))
 	})
 }
 

@@ -100,7 +100,7 @@ func (e *Suppression) identify(secret *Secret) {
 
 var suppressionColumns = columns[Suppression]{
 	{"id", "uuid", of(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
-	{"address_hash", "bigint", of(func(e *Suppression) pgtype.Int8 { return int8(e.Hash) })},
+	{"address_hash", "bigint", of(func(e *Suppression) pgtype.Int8 { return pgInt8(e.Hash) })},
 	{"address", "text", of(func(e *Suppression) pgtype.Text { return optional(e.Address) })},
 	{"tenant", "text", of(func(e *Suppression) pgtype.Text { return pgtype.Text{String: e.Tenant, Valid: !e.AllTenants} })},
 	{"channel", "text", of(func(e *Suppression) pgtype.Text { return text(e.Channel) })},

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/policy/diagnosis"
+	"github.com/notifyq/notifyq/internal/policy/holdtext"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -353,7 +353,7 @@ func (s *session) holdTable(holds []api.Hold) {
 		if h.FailedOver {
 			state += ", failed over"
 		}
-		scope := diagnosis.Hold{Channel: h.Channel, Scope: h.Scope, Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: string(h.Destination)}
+		scope := holdtext.Hold{Channel: h.Channel, Scope: h.Scope, Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: string(h.Destination)}
 		rows[i] = []string{scope.Jobs(), state, h.Cause, span(s.now().Sub(h.Since.Time))}
 	}
 	s.table([]column{{name: "HELD BACK", minWidth: 24}, {name: "STATE"}, {name: "CAUSE"}, {name: "FOR"}}, rows)

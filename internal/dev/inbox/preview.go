@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/notifyq/notifyq"
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/message"
 	"github.com/notifyq/notifyq/templates"
 )
@@ -62,7 +62,7 @@ func (in *Inbox) checkTemplates() *directory {
 	}
 	cfg.Logger, cfg.Reload = slog.New(slog.DiscardHandler), true // an empty directory is no error here
 	if d.set, d.err = templates.New(cfg); d.err == nil {
-		d.unused = sample.Unused(d.set)
+		d.unused = templateaccess.Unused(d.set)
 		for _, f := range d.set.Check() {
 			d.files[f.File] = append(d.files[f.File], f)
 		}
@@ -108,7 +108,7 @@ func (p *page) showPreview(d *directory, selected string, digest bool) {
 		v.Error = d.err.Error()
 		return
 	}
-	channel, payload, err := sample.Of(d.set)(v.Selected, digest)
+	channel, payload, err := templateaccess.Of(d.set)(v.Selected, digest)
 	v.Renders = channel != ""
 	if err == nil {
 		p.Content = parse(notifyq.Delivery{Channel: notifyq.Channel(channel), Payload: payload})

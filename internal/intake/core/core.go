@@ -20,7 +20,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/policy/category"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/journal"
@@ -81,10 +81,10 @@ type Users struct {
 	// Directory is also a person.Directory, for the console.
 	Directory Restorer
 	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
-	Templates    *sample.Source
-	MissingFiles func(context.Context) ([]sample.MissingFile, error)
+	Templates    *templateaccess.Source
+	MissingFiles func(context.Context) ([]templateaccess.MissingFile, error)
 	// PlainTemplates returns the set that joins a chosen digest if the application has no templates.
-	PlainTemplates func() *sample.Source
+	PlainTemplates func() *templateaccess.Source
 }
 
 // Restorer replays events about stored users.

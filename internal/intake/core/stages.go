@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/notifyq/notifyq/internal/base/sample"
+	"github.com/notifyq/notifyq/internal/base/templateaccess"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -16,7 +16,7 @@ type ClientStages[Notification any] struct {
 	// Render returns the payload of a templated notification, rendered and accepted by check, which may be nil.
 	// templates.Set.Attach sets it, together with the Templates for Reveal.
 	Render    func(n Notification, check func(json.RawMessage) error) (json.RawMessage, error)
-	Templates *sample.Source
+	Templates *templateaccess.Source
 
 	// AcceptsRecipient is set if all validators only call the checks of providers. It reports whether they accept a recipient
 	// with any valid payload.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/notifyq/notifyq/internal/base/loss"
+	"github.com/notifyq/notifyq/internal/base/settingdiff"
 )
 
 // members is a JSON object. A later release may have stored members that Rules lacks.
@@ -61,8 +61,8 @@ func (p *Policy) Merge(next Rules) string {
 }
 
 // Lost names the values that are lost if next replaces p. That includes all unknown members.
-func (p *Policy) Lost(next Rules, kind loss.Kind) []string {
-	lost, unknown := loss.Of(p.Rules, next, kind), p.unknown()
+func (p *Policy) Lost(next Rules, kind settingdiff.Kind) []string {
+	lost, unknown := settingdiff.Of(p.Rules, next, kind), p.unknown()
 	for _, name := range slices.Sorted(maps.Keys(unknown)) {
 		lost = append(lost, name+": "+string(unknown[name]))
 	}

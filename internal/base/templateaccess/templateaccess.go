@@ -1,5 +1,5 @@
-// Package sample lets other packages look into a templates.Set without making that public.
-package sample
+// Package templateaccess lets other packages look into a templates.Set without making that public.
+package templateaccess
 
 import (
 	"slices"

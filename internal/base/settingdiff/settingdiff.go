@@ -1,6 +1,6 @@
-// Package loss names the values that are lost when one version of a setting replaces another. It uses reflection, so a new
+// Package settingdiff names the values that are lost when one version of a setting replaces another. It uses reflection, so a new
 // field is covered without a change here.
-package loss
+package settingdiff
 
 import (
 	"cmp"

@@ -1,5 +1,5 @@
-// Package diagnosis describes holds in the same words for the library, the CLI and the console.
-package diagnosis
+// Package holdtext describes holds in the same words for the library, the CLI and the console.
+package holdtext
 
 // Hold is a scope whose circuit is open or whose rate is lowered. The fields match those of notifyq.Hold.
 type Hold struct {

@@ -1,4 +1,4 @@
-// Package delivery applies delivery reports: it stores them, updates their jobs, suppresses addresses and settles unknown
+// Package deliveryreport applies delivery reports: it stores them, updates their jobs, suppresses addresses and settles unknown
 // outcomes.
 //
 // A batch of reports is applied in one transaction. A report can resolve an unknown outcome, which prevents a duplicate.
@@ -14,7 +14,7 @@
 // A report can add an address to the suppression list. One function, Report.suppressions, decides which tenants that
 // entry covers, from the tenant of the report's job. An opt-out must apply at once, even if that job has not been found
 // yet. The entry then covers the likely tenants, and a later match corrects the guess.
-package delivery
+package deliveryreport
 
 import (
 	"slices"
