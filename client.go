@@ -224,17 +224,30 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{
-		Store: c.store, Pool: pool, Workers: c.workers, Wake: c.wakers.wake, Horizon: Horizon,
-		Logger: c.log, Background: c.background, Unshared: c.hooked,
-		PayloadLimit: func(channel string) int { return c.PayloadLimit(Channel(channel)) },
-		Invalid:      invalid, ErrKeyReused: ErrKeyReused, ErrBacklogFull: ErrBacklogFull,
+		Store:          c.store,
+		Pool:           pool,
+		Workers:        c.workers,
+		Wake:           c.wakers.wake,
+		Horizon:        Horizon,
+		Logger:         c.log,
+		Background:     c.background,
+		Unshared:       c.hooked,
+		PayloadLimit:   func(channel string) int { return c.PayloadLimit(Channel(channel)) },
+		Invalid:        invalid,
+		ErrKeyReused:   ErrKeyReused,
+		ErrBacklogFull: ErrBacklogFull,
 	})
 	c.reads, c.reports = newReads(c), newReportCommits(c)
 	c.channels = &diagnose.ChannelCache{}
 	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)
 	*core.Of(c) = core.Client[Policy]{
-		Store: c.store, Pool: pool, Log: c.log, ReportEvents: cfg.ReportEvents, Hooked: c.hooked,
-		Users: new(atomic.Pointer[core.Users]), Methods: coreMethods{c},
+		Store:        c.store,
+		Pool:         pool,
+		Log:          c.log,
+		ReportEvents: cfg.ReportEvents,
+		Hooked:       c.hooked,
+		Users:        new(atomic.Pointer[core.Users]),
+		Methods:      coreMethods{c},
 	}
 	return c, nil
 }
@@ -487,7 +500,12 @@ type TenantKey struct {
 
 func tenantKey(k *store.APIKey) TenantKey {
 	return TenantKey{
-		Tenant: k.Tenant, Name: k.Name, Scopes: k.Scopes, CreatedAt: utc(k.CreatedAt), ExpiresAt: utc(k.ExpiresAt), ReplacedAt: utc(k.ReplacedAt),
+		Tenant:     k.Tenant,
+		Name:       k.Name,
+		Scopes:     k.Scopes,
+		CreatedAt:  utc(k.CreatedAt),
+		ExpiresAt:  utc(k.ExpiresAt),
+		ReplacedAt: utc(k.ReplacedAt),
 	}
 }
 
@@ -503,7 +521,11 @@ func (tk TenantKeys) Create(ctx context.Context, tenant, name string, scopes []s
 	case lifetime != 0 && (lifetime < time.Minute || lifetime > 3650*24*time.Hour):
 		err = invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
 	}
-	return tk.change(ctx, store.KeyChange{Action: store.CreateKey, Key: store.APIKey{Tenant: tenant, Name: name, Scopes: scopes}, Duration: lifetime}, op, err)
+	return tk.change(ctx, store.KeyChange{
+		Action:   store.CreateKey,
+		Key:      store.APIKey{Tenant: tenant, Name: name, Scopes: scopes},
+		Duration: lifetime,
+	}, op, err)
 }
 
 // Rotate replaces a key by one with the same name, scopes and lifetime. Its earlier secrets stay valid for at most grace, which
@@ -512,7 +534,11 @@ func (tk TenantKeys) Rotate(ctx context.Context, tenant, name string, grace time
 	if grace < 0 || grace > 90*24*time.Hour {
 		err = invalid("Grace", "must be from 0 to 90 days")
 	}
-	return tk.change(ctx, store.KeyChange{Action: store.RotateKey, Key: store.APIKey{Tenant: tenant, Name: name}, Duration: grace}, op, err)
+	return tk.change(ctx, store.KeyChange{
+		Action:   store.RotateKey,
+		Key:      store.APIKey{Tenant: tenant, Name: name},
+		Duration: grace,
+	}, op, err)
 }
 
 // Revoke invalidates a key and those that it replaced. It returns [ErrNotFound] if the tenant has no such key.
@@ -528,7 +554,9 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 	}
 	change.Key.Hash, change.By = apikey.Hash(secret), store.By(op)
 	key, err := perform(ctx, c, ownTx, action[TenantKey]{
-		name: change.Action + " key", op: op, check: cmp.Or(c.checkManaged(change.Key.Tenant), check),
+		name:  change.Action + " key",
+		op:    op,
+		check: cmp.Or(c.checkManaged(change.Key.Tenant), check),
 		run: func(q store.Querier) (TenantKey, error) {
 			made, result, err := c.store.ChangeTenantKey(ctx, q, change)
 			switch result {

@@ -59,7 +59,11 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	case errors.As(err, &snooze):
 		delay := min(max(time.Until(snooze.until), time.Second), Horizon)
-		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Wait, Reason: store.WaitsForSnooze, Delay: delay}}
+		return engine.Prepared{Verdict: presend.Verdict{
+			Action: presend.Wait,
+			Reason: store.WaitsForSnooze,
+			Delay:  delay,
+		}}
 	case errors.As(err, &skip) && j.Sensitive:
 		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: "skipped"}}
 	case errors.As(err, &skip):
@@ -71,10 +75,16 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
 	default:
 		return engine.Prepared{
-			Payload: d.Payload, Warning: cleanError(warnings.String()), Rendering: renderingOf(j.Claimed, &d, items, warnings),
+			Payload:   d.Payload,
+			Warning:   cleanError(warnings.String()),
+			Rendering: renderingOf(j.Claimed, &d, items, warnings),
 		}
 	}
-	r := engine.Result{Class: engine.ClassTransient, Error: cleanError("prepare: " + err.Error()), ErrorCode: cleanText(CodeOf(err), 64)}
+	r := engine.Result{
+		Class:     engine.ClassTransient,
+		Error:     cleanError("prepare: " + err.Error()),
+		ErrorCode: cleanText(CodeOf(err), 64),
+	}
 	r.RetryAfter, _ = RetryDelay(err)
 	if IsPermanent(err) {
 		r.Class = engine.ClassPermanent
@@ -106,8 +116,15 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 	for i := range jobs {
 		j := &jobs[i].Job
 		targets[i], given[i] = Target{
-			ID: j.ID, Tenant: j.Tenant, User: j.User, Category: j.Category, Channel: Channel(j.Channel), IdempotencyKey: j.IdempotencyKey,
-			Essential: jobs[i].Essential, Recipient: j.Recipient, TimeZone: j.TimeZone,
+			ID:             j.ID,
+			Tenant:         j.Tenant,
+			User:           j.User,
+			Category:       j.Category,
+			Channel:        Channel(j.Channel),
+			IdempotencyKey: j.IdempotencyKey,
+			Essential:      jobs[i].Essential,
+			Recipient:      j.Recipient,
+			TimeZone:       j.TimeZone,
 		}, &targets[i]
 	}
 	if err := w.cfg.resolveTargets(ctx, given); err != nil {
@@ -167,15 +184,29 @@ func isLink(link string) bool {
 // checks returns the pre-send checks, in the order in which they apply.
 func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 	pool, suppressions := cfg.Pool, suppression.Check{
-		Store: w.store, Pool: cfg.AdmitPool, Canonical: address.Canonical, International: w.international,
-		Logger: w.log, WarnedAt: new(atomic.Pointer[time.Time]),
+		Store:         w.store,
+		Pool:          cfg.AdmitPool,
+		Canonical:     address.Canonical,
+		International: w.international,
+		Logger:        w.log,
+		WarnedAt:      new(atomic.Pointer[time.Time]),
 	}
 	categories := &category.Check{
-		Store: w.store, Pool: pool, Logger: w.cfg.Logger, Advanced: testmode.Get(&w.cfg).Advanced,
-		UnsubscribeURL: w.cfg.UnsubscribeURL, Canonical: w.linkAddress, DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
+		Store:            w.store,
+		Pool:             pool,
+		Logger:           w.cfg.Logger,
+		Advanced:         testmode.Get(&w.cfg).Advanced,
+		UnsubscribeURL:   w.cfg.UnsubscribeURL,
+		Canonical:        w.linkAddress,
+		DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
 	w.hooks.Categories, w.hooks.Canonical = categories, address.Canonical
-	fallbacks := fallback.Check{Store: w.store, Pool: pool, Suppressions: suppressions, Channels: channelNames(cfg.Channels)}
+	fallbacks := fallback.Check{
+		Store:        w.store,
+		Pool:         pool,
+		Suppressions: suppressions,
+		Channels:     channelNames(cfg.Channels),
+	}
 	checks := presend.Checks{
 		category.ExpiryCheck{Categories: categories},
 		w.reportCheck(pool),
@@ -186,7 +217,14 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		sender.Check{Store: w.store, Pool: cfg.AdmitPool},
 		fallback.QuietCheck{Check: fallbacks},
 		categories,
-		digest.Check{Store: w.store, Pool: pool, Limits: cfg.Limits, Tenants: cfg.Tenants, Category: categories, Wake: func() { w.engine.Load().Wake() }},
+		digest.Check{
+			Store:    w.store,
+			Pool:     pool,
+			Limits:   cfg.Limits,
+			Tenants:  cfg.Tenants,
+			Category: categories,
+			Wake:     func() { w.engine.Load().Wake() },
+		},
 		category.LinkCheck{Categories: categories},
 		fallbacks,
 	}
@@ -201,7 +239,12 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 
 // allowlists parses the lists of allowed recipients.
 func (w *Worker) allowlists() (c allowlist.Check, err error) {
-	c = allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox, WithoutTrunk: address.WithoutTrunk, Convert: w.convertNumber}
+	c = allowlist.Check{
+		Lists:        map[string]allowlist.List{},
+		Mailbox:      address.SingleMailbox,
+		WithoutTrunk: address.WithoutTrunk,
+		Convert:      w.convertNumber,
+	}
 	if entries := w.cfg.AllowedRecipients; entries != nil {
 		if c.Lists[""], err = allowlist.Parse(entries, c.Mailbox); err != nil {
 			return c, invalid("AllowedRecipients", err.Error())
@@ -255,7 +298,13 @@ func channelNames(configs []engine.ChannelConfig) []string {
 const defaultReportWait = 15 * time.Second
 
 func (w *Worker) reportCheck(pool *pgxpool.Pool) deliveryreport.Check {
-	return deliveryreport.Check{Store: w.store, Pool: pool, Wait: w.cfg.reportWait, Every: w.cfg.RecoveryInterval, Events: w.cfg.RecordEvents}
+	return deliveryreport.Check{
+		Store:  w.store,
+		Pool:   pool,
+		Wait:   w.cfg.reportWait,
+		Every:  w.cfg.RecoveryInterval,
+		Events: w.cfg.RecordEvents,
+	}
 }
 
 func (cfg *WorkerConfig) reportWait(job *store.Claimed, expected bool) time.Duration {
@@ -298,20 +347,31 @@ func (cfg *WorkerConfig) providerOf(j *engine.Job) ProviderConfig {
 
 func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.ChannelConfig {
 	cfg := engine.ChannelConfig{
-		Channel: string(channel), Concurrency: p.Concurrency, RatePerSecond: p.RatePerSecond, RateShared: p.RateShared,
-		Batching: w.batching(p),
+		Channel:       string(channel),
+		Concurrency:   p.Concurrency,
+		RatePerSecond: p.RatePerSecond,
+		RateShared:    p.RateShared,
+		Batching:      w.batching(p),
 	}
 	var members []engine.ProviderConfig
 	for _, m := range p.members() {
 		cfg.Timeout = max(cfg.Timeout, m.Timeout)
 		members = append(members, engine.ProviderConfig{
-			Name: m.Name, Timeout: m.Timeout, Concurrency: m.Concurrency, RatePerSecond: m.RatePerSecond, RateShared: m.RateShared,
-			Batching: w.batching(m),
+			Name:          m.Name,
+			Timeout:       m.Timeout,
+			Concurrency:   m.Concurrency,
+			RatePerSecond: m.RatePerSecond,
+			RateShared:    m.RateShared,
+			Batching:      w.batching(m),
 		})
 	}
 	cfg.ExceedsLease = cfg.Timeout > w.cfg.Lease-LeaseMargin
 	if r := p.Route; r != nil {
-		cfg.Route = &engine.Route{Failover: members[:len(r.Failover)], Accounts: members[len(r.Failover):], IgnorePins: r.AllowDuplicates}
+		cfg.Route = &engine.Route{
+			Failover:   members[:len(r.Failover)],
+			Accounts:   members[len(r.Failover):],
+			IgnorePins: r.AllowDuplicates,
+		}
 		if r.ForTenant != nil {
 			cfg.Route.ForTenant = func(tenant string) (name string) {
 				name = "?" // unknown, if the hook panics
@@ -325,10 +385,13 @@ func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.Channel
 
 func (w *Worker) batching(p ProviderConfig) engine.Batching {
 	batcher, _ := p.Provider.(BatchProvider)
-	return engine.Batching{Max: p.maxBatch(), Accepts: func(j *engine.Job) bool {
-		defer w.recoverHook(Channel(j.Channel), "CanBatch")
-		return batcher.CanBatch(deliveryOf(j))
-	}}
+	return engine.Batching{
+		Max: p.maxBatch(),
+		Accepts: func(j *engine.Job) bool {
+			defer w.recoverHook(Channel(j.Channel), "CanBatch")
+			return batcher.CanBatch(deliveryOf(j))
+		},
+	}
 }
 
 func (w *Worker) recoverHook(channel Channel, hook string) {
@@ -383,20 +446,41 @@ func finalDelivery(j *engine.Job) Delivery {
 
 func deliveryOf(j *engine.Job) Delivery {
 	return Delivery{
-		Key: j.ID, Attempt: int(j.AttemptCount), FirstAttemptAt: j.FirstAttemptAt.UTC(), Tenant: j.Tenant,
-		User: j.User, Recipient: j.Recipient, Channel: Channel(j.Channel), Payload: j.Payload,
-		Group: j.Group, Category: j.Category, TimeZone: j.TimeZone, Sensitive: j.Sensitive, UnsubscribeURL: j.UnsubscribeURL(),
-		TraceContext: j.TraceContext, Senders: j.Senders, Legacy: j.Legacy, Priority: Priority(j.Priority), ExpiresAt: j.ExpiresAt(),
-		Essential: j.Essential(),
+		Key:            j.ID,
+		Attempt:        int(j.AttemptCount),
+		FirstAttemptAt: j.FirstAttemptAt.UTC(),
+		Tenant:         j.Tenant,
+		User:           j.User,
+		Recipient:      j.Recipient,
+		Channel:        Channel(j.Channel),
+		Payload:        j.Payload,
+		Group:          j.Group,
+		Category:       j.Category,
+		TimeZone:       j.TimeZone,
+		Sensitive:      j.Sensitive,
+		UnsubscribeURL: j.UnsubscribeURL(),
+		TraceContext:   j.TraceContext,
+		Senders:        j.Senders,
+		Legacy:         j.Legacy,
+		Priority:       Priority(j.Priority),
+		ExpiresAt:      j.ExpiresAt(),
+		Essential:      j.Essential(),
 	}
 }
 
 func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result {
 	if err == nil {
-		return engine.Result{Class: engine.ClassSent, ProviderID: cleanText(receipt.ProviderID, 255), Warning: cleanError(receipt.Warning)}
+		return engine.Result{
+			Class:      engine.ClassSent,
+			ProviderID: cleanText(receipt.ProviderID, 255),
+			Warning:    cleanError(receipt.Warning),
+		}
 	}
 	r := engine.Result{
-		Class: engine.Class(classOf(err)), Error: cleanError(err.Error()), ErrorCode: cleanText(CodeOf(err), 64), Scope: ScopeOf(err).kind(),
+		Class:       engine.Class(classOf(err)),
+		Error:       cleanError(err.Error()),
+		ErrorCode:   cleanText(CodeOf(err), 64),
+		Scope:       ScopeOf(err).kind(),
 		NotAccepted: IsNotSent(err) || IsRejected(err),
 	}
 	var marked *deliveryError
@@ -510,9 +594,18 @@ func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reaso
 		return
 	}
 	e := store.Suppression{
-		Tenant: j.Tenant, Channel: j.Channel, Address: address.Canonical(j.Channel, refused), Reason: string(reason),
-		Provider: j.Provider(), Code: r.ErrorCode, JobID: j.ID, JobCategory: j.Category, CreatedAt: at,
-		Automatic: true, Event: w.cfg.RecordEvents, Spelling: address.Bare(refused),
+		Tenant:      j.Tenant,
+		Channel:     j.Channel,
+		Address:     address.Canonical(j.Channel, refused),
+		Reason:      string(reason),
+		Provider:    j.Provider(),
+		Code:        r.ErrorCode,
+		JobID:       j.ID,
+		JobCategory: j.Category,
+		CreatedAt:   at,
+		Automatic:   true,
+		Event:       w.cfg.RecordEvents,
+		Spelling:    address.Bare(refused),
 	}
 	if number := w.international(j.Channel, refused); number != "" {
 		e.Address = number

@@ -131,7 +131,11 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 		return ""
 	}
 	jobs, complete, err := c.store.FindCopies(ctx, c.pool, store.CopySearch{
-		Addresses: addresses, Tenant: tenant, User: user, MaxJobs: maxCopySearch, Within: copySearchTime,
+		Addresses: addresses,
+		Tenant:    tenant,
+		User:      user,
+		MaxJobs:   maxCopySearch,
+		Within:    copySearchTime,
 	})
 	if err != nil { // the erasure itself has succeeded
 		c.log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
@@ -269,7 +273,11 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 			return err
 		}
 		err = c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
-			return []journal.Event{{Type: TopicRecipientErased, Tenant: *tenant, UserHash: k.Pseudonym(store.NameUser, p.User)}}
+			return []journal.Event{{
+				Type:     TopicRecipientErased,
+				Tenant:   *tenant,
+				UserHash: k.Pseudonym(store.NameUser, p.User),
+			}}
 		})
 		if err != nil {
 			return err
@@ -474,7 +482,10 @@ type Purge struct {
 // suppressions, job_owners, api_keys, tenant_limits and tenant_rates.
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
 	started, err := perform(ctx, c, ownTx, action[Purge]{
-		name: "purge tenant", op: op, check: c.checkPurged(tenant), wakes: c.redrives,
+		name:  "purge tenant",
+		op:    op,
+		check: c.checkPurged(tenant),
+		wakes: c.redrives,
 		run: func(q store.Querier) (Purge, error) {
 			p, err := c.startPurge(ctx, q, tenant, op)
 			return purgeFromRow(p), err
@@ -558,14 +569,22 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 	}()
 	jobs := make([]ArchivedJob, len(found))
 	for i := range found {
-		jobs[i] = ArchivedJob{Job: jobFromRow(&found[i].Job), Payload: found[i].Payload, Attempts: attemptsFromRows(found[i].Attempts)}
+		jobs[i] = ArchivedJob{
+			Job:      jobFromRow(&found[i].Job),
+			Payload:  found[i].Payload,
+			Attempts: attemptsFromRows(found[i].Attempts),
+		}
 		j := &jobs[i].Job
 		if len(found[i].Reports) > 0 {
 			jobs[i].Reports = reportsFromRows(j, found[i].Reports)
 		}
 		if j.Status == StatusSent && j.Reason != ReasonReported {
 			jobs[i].Attempts = append(jobs[i].Attempts, Attempt{
-				RedriveCount: j.RedriveCount, Number: j.AttemptCount, EndedAt: j.SentAt, Class: "sent", Provider: j.Provider,
+				RedriveCount: j.RedriveCount,
+				Number:       j.AttemptCount,
+				EndedAt:      j.SentAt,
+				Class:        "sent",
+				Provider:     j.Provider,
 			})
 		}
 	}

@@ -146,8 +146,15 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	causes := make([]Cause, len(found))
 	for i, f := range found {
 		causes[i] = Cause{
-			Code: CauseCode(f.Code), Text: f.Text, Do: f.Do, Command: f.Command, Until: utc(f.Until),
-			By: f.By, Reason: f.Reason, JobID: f.JobID, EventID: f.EventID,
+			Code:    CauseCode(f.Code),
+			Text:    f.Text,
+			Do:      f.Do,
+			Command: f.Command,
+			Until:   utc(f.Until),
+			By:      f.By,
+			Reason:  f.Reason,
+			JobID:   f.JobID,
+			EventID: f.EventID,
 		}
 	}
 	return Explanation{Job: c.job(row), Causes: causes}, nil
@@ -201,9 +208,18 @@ func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
 	for i := range rows {
 		h := diagnose.HoldFromRow(&rows[i])
 		holds[i] = Hold{
-			Channel: Channel(h.Channel), Scope: Scope(h.Scope), AllTenants: h.AllTenants, Tenant: h.Tenant, Destination: h.Destination,
-			CircuitOpen: h.CircuitOpen, Cause: h.Cause, JobID: h.JobID, Since: utc(h.Since), ProbeAt: utc(h.ProbeAt),
-			Provider: h.Provider, FailedOver: h.FailedOver,
+			Channel:     Channel(h.Channel),
+			Scope:       Scope(h.Scope),
+			AllTenants:  h.AllTenants,
+			Tenant:      h.Tenant,
+			Destination: h.Destination,
+			CircuitOpen: h.CircuitOpen,
+			Cause:       h.Cause,
+			JobID:       h.JobID,
+			Since:       utc(h.Since),
+			ProbeAt:     utc(h.ProbeAt),
+			Provider:    h.Provider,
+			FailedOver:  h.FailedOver,
 		}
 	}
 	return holds, nil

@@ -172,7 +172,8 @@ func (g Group) cancel(ctx context.Context, tx callerTx, op Operation) (GroupCanc
 // groupChange is the result of any change to a group.
 type groupChange struct {
 	GroupCancellation
-	paused, suspect bool
+	paused  bool
+	suspect bool
 }
 
 func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (groupChange, error) {
@@ -182,7 +183,9 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 	}
 	var match group.Match
 	result, err := perform(ctx, c, tx, action[groupChange]{
-		name: "change group", op: op, check: check,
+		name:  "change group",
+		op:    op,
+		check: check,
 		run: func(q store.Querier) (_ groupChange, err error) {
 			if match, err = g.find(ctx, q); err != nil {
 				return groupChange{}, err
@@ -197,8 +200,12 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 				return err
 			})
 			return groupChange{GroupCancellation{
-				Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, InboxItems: done.Items,
-				Tenants: match.Tenants, Warning: match.Warning(change),
+				Cancelled:  done.Cancelled,
+				InFlight:   done.InFlight,
+				More:       done.More,
+				InboxItems: done.Items,
+				Tenants:    match.Tenants,
+				Warning:    match.Warning(change),
 			}, change == store.PauseGroup || match.StaysPaused(), match.Suspect()}, err
 		},
 		done: func(done groupChange) {
@@ -228,7 +235,13 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 
 // GroupProgress counts a group's jobs by status. It excludes jobs that retention has deleted.
 type GroupProgress struct {
-	Total, Pending, Processing, Sent, Failed, DeadLettered, Cancelled int
+	Total        int
+	Pending      int
+	Processing   int
+	Sent         int
+	Failed       int
+	DeadLettered int
+	Cancelled    int
 	// Digested counts the items that are part of a digest. Cancelled includes them.
 	Digested int
 	// InboxItems counts the inbox items that wait for their time or for the end of a pause. Total excludes them.
@@ -270,11 +283,20 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	}
 	n := row.ByStatus
 	p := GroupProgress{
-		Total: row.Total(), Pending: n[store.StatusPending], Processing: n[store.StatusProcessing], Sent: n[store.StatusSent],
-		Failed: n[store.StatusFailed], DeadLettered: n[store.StatusDeadLettered], Cancelled: n[store.StatusCancelled],
-		Digested: row.Digested, InboxItems: items,
-		PausedAt: utc(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)), Cancelling: row.Cancelling,
-		PausedInAllTenants: !match.PausedInAllTenantsAt.IsZero(), Tenants: match.Tenants, Warning: match.Warning(""),
+		Total:              row.Total(),
+		Pending:            n[store.StatusPending],
+		Processing:         n[store.StatusProcessing],
+		Sent:               n[store.StatusSent],
+		Failed:             n[store.StatusFailed],
+		DeadLettered:       n[store.StatusDeadLettered],
+		Cancelled:          n[store.StatusCancelled],
+		Digested:           row.Digested,
+		InboxItems:         items,
+		PausedAt:           utc(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)),
+		Cancelling:         row.Cancelling,
+		PausedInAllTenants: !match.PausedInAllTenantsAt.IsZero(),
+		Tenants:            match.Tenants,
+		Warning:            match.Warning(""),
 	}
 	if row.Left > 0 && p.PausedAt.IsZero() && !p.Cancelling {
 		p.EstimatedEnd = estimateEnd(&row)
@@ -304,9 +326,10 @@ type ListGroupsParams struct {
 
 // GroupSummary describes one tenant's group. Use [Group.Progress] to count its jobs.
 type GroupSummary struct {
-	Name, Tenant string
-	LastJobAt    time.Time // when its newest job was created
-	PausedAt     time.Time // zero unless it is paused, in its tenant or in all
+	Name      string
+	Tenant    string
+	LastJobAt time.Time // when its newest job was created
+	PausedAt  time.Time // zero unless it is paused, in its tenant or in all
 }
 
 var groupCursor = cursorFormat[store.GroupKey]{
@@ -339,7 +362,12 @@ func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []Gro
 	}
 	rows, next = cutPage(rows, p.Limit, groupCursor, func(g *store.ListedGroup) store.GroupKey { return g.GroupKey })
 	for _, g := range rows {
-		page = append(page, GroupSummary{Name: g.Name, Tenant: g.Tenant, LastJobAt: store.TimeOf(g.LastJob), PausedAt: utc(g.PausedAt)})
+		page = append(page, GroupSummary{
+			Name:      g.Name,
+			Tenant:    g.Tenant,
+			LastJobAt: store.TimeOf(g.LastJob),
+			PausedAt:  utc(g.PausedAt),
+		})
 	}
 	return page, next, nil
 }

@@ -240,9 +240,21 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	}
 	for _, p := range report.Problems {
 		h.Problems = append(h.Problems, Problem{
-			Code: ProblemCode(p.Code), Level: HealthLevel(p.Level), Text: p.Text, Do: p.Do, Command: p.Command, Since: utc(p.Since), Count: p.Count,
-			Channel: Channel(p.Channel), Tenant: p.Tenant, Endpoint: p.Endpoint, Status: Status(p.Status), Error: p.Error, JobID: p.JobID,
-			Group: p.Group, Category: p.Category,
+			Code:     ProblemCode(p.Code),
+			Level:    HealthLevel(p.Level),
+			Text:     p.Text,
+			Do:       p.Do,
+			Command:  p.Command,
+			Since:    utc(p.Since),
+			Count:    p.Count,
+			Channel:  Channel(p.Channel),
+			Tenant:   p.Tenant,
+			Endpoint: p.Endpoint,
+			Status:   Status(p.Status),
+			Error:    p.Error,
+			JobID:    p.JobID,
+			Group:    p.Group,
+			Category: p.Category,
 		})
 	}
 	return h, databaseError("health", err)
@@ -330,7 +342,12 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	}
 	c.registrations.Add(1)
 	defer c.registrations.Add(-1)
-	heartbeat.Process{Store: c.store, Pool: c.pool, Logger: c.log, Row: store.Process{Role: store.RoleAPI, Name: defaultID(), Settings: all}}.Run(ctx)
+	heartbeat.Process{
+		Store:  c.store,
+		Pool:   c.pool,
+		Logger: c.log,
+		Row:    store.Process{Role: store.RoleAPI, Name: defaultID(), Settings: all},
+	}.Run(ctx)
 	return nil
 }
 
@@ -380,9 +397,16 @@ func (c *Client) Workers(ctx context.Context) ([]KnownWorker, error) {
 
 func workerFromRow(r *store.KnownWorker) KnownWorker {
 	w := KnownWorker{
-		Name: r.Name, Version: r.Version, StartedAt: utc(r.StartedAt), Alive: r.Alive, Draining: r.Draining,
-		SeenAt: utc(r.SeenAt), GoneAt: utc(r.OfflineSince()), Unresponsive: r.Connected && !r.Alive,
-		Channels: make([]Channel, len(r.Channels)), LeftAlone: make([]LeftAlone, len(r.OpenCircuits)),
+		Name:         r.Name,
+		Version:      r.Version,
+		StartedAt:    utc(r.StartedAt),
+		Alive:        r.Alive,
+		Draining:     r.Draining,
+		SeenAt:       utc(r.SeenAt),
+		GoneAt:       utc(r.OfflineSince()),
+		Unresponsive: r.Connected && !r.Alive,
+		Channels:     make([]Channel, len(r.Channels)),
+		LeftAlone:    make([]LeftAlone, len(r.OpenCircuits)),
 	}
 	for i, name := range r.Channels {
 		w.Channels[i] = Channel(name)
@@ -452,10 +476,21 @@ func channelStates(channels []diagnose.Channel) []ChannelState {
 	for i := range channels {
 		c := &channels[i]
 		states[i] = ChannelState{
-			Channel: Channel(c.Name), PausedAt: utc(c.PausedAt), PausedBy: c.PausedBy.Actor, PausedFor: c.PausedBy.Reason,
-			DoubtedAt: utc(c.CircuitOpenedAt), ProbeAt: utc(c.ProbeAt), Workers: c.Workers, Due: c.Due, Lag: c.Lag, ReadyLag: c.ReadyLag,
-			Limited: c.Limited, Reports: ReportRates(c.Reports), PausedWith: Channel(c.PausedWith),
-			Budget: Budget{Daily: c.Budget.Daily, Reserve: c.Budget.Reserve}, BudgetUsed: c.BudgetUsed,
+			Channel:    Channel(c.Name),
+			PausedAt:   utc(c.PausedAt),
+			PausedBy:   c.PausedBy.Actor,
+			PausedFor:  c.PausedBy.Reason,
+			DoubtedAt:  utc(c.CircuitOpenedAt),
+			ProbeAt:    utc(c.ProbeAt),
+			Workers:    c.Workers,
+			Due:        c.Due,
+			Lag:        c.Lag,
+			ReadyLag:   c.ReadyLag,
+			Limited:    c.Limited,
+			Reports:    ReportRates(c.Reports),
+			PausedWith: Channel(c.PausedWith),
+			Budget:     Budget{Daily: c.Budget.Daily, Reserve: c.Budget.Reserve},
+			BudgetUsed: c.BudgetUsed,
 		}
 	}
 	return states

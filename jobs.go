@@ -170,8 +170,15 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 	attempts := make([]Attempt, len(rows))
 	for i, r := range rows {
 		attempts[i] = Attempt{
-			RedriveCount: int(r.RedriveCount), Number: int(r.Number), StartedAt: utc(r.StartedAt), EndedAt: utc(r.EndedAt),
-			Class: r.Class, Error: r.Error, ErrorCode: r.ErrorCode, Provider: r.Provider, Worker: r.Worker,
+			RedriveCount: int(r.RedriveCount),
+			Number:       int(r.Number),
+			StartedAt:    utc(r.StartedAt),
+			EndedAt:      utc(r.EndedAt),
+			Class:        r.Class,
+			Error:        r.Error,
+			ErrorCode:    r.ErrorCode,
+			Provider:     r.Provider,
+			Worker:       r.Worker,
 		}
 	}
 	return attempts
@@ -180,18 +187,45 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 // jobFromRow converts a stored row to a Job.
 func jobFromRow(r *store.Job) Job {
 	j := Job{
-		ID: r.ID, Status: statusFromNumber(r.Status), Tenant: r.Tenant, IdempotencyKey: visibleKey(r), Recipient: r.Recipient,
-		Channel: Channel(r.Channel), Priority: Priority(r.Priority),
-		ScheduledAt: utc(r.ScheduledAt), NextAttemptAt: utc(r.NextAttemptAt), ExpiresAt: utc(r.ExpiresAt),
-		AttemptCount: int(r.AttemptCount), MaxAttempts: int(r.MaxAttempts),
-		LastError: r.LastError, Reason: r.Reason, ProviderID: r.ProviderID, LockedBy: r.LockedBy, LeasedUntil: utc(r.LeasedUntil),
-		ErrorCode: r.ErrorCode, Provider: r.Provider, Warning: r.Warning,
-		Group: r.Group, Category: r.Category, TimeZone: r.TimeZone, Sensitive: r.Sensitive, User: r.User,
-		FallbackID: r.FallbackID, FallbackFor: r.FallbackFor, FallbackStarted: r.FallbackStarted,
-		Digest: Digest{Key: r.DigestKey, Window: r.DigestWindow}, DigestID: r.DigestID, DigestSize: r.DigestSize,
-		DeliveryState: DeliveryState(r.DeliveryState), DeliveryStateAt: utc(r.DeliveryStateAt),
-		ErasedAt: utc(r.ErasedAt), RedriveCount: int(r.RedriveCount), LastRedrivenAt: utc(r.LastRedrivenAt),
-		ReconciliationGranted: r.Granted, CreatedAt: utc(r.Created), UpdatedAt: utc(r.Updated),
+		ID:                    r.ID,
+		Status:                statusFromNumber(r.Status),
+		Tenant:                r.Tenant,
+		IdempotencyKey:        visibleKey(r),
+		Recipient:             r.Recipient,
+		Channel:               Channel(r.Channel),
+		Priority:              Priority(r.Priority),
+		ScheduledAt:           utc(r.ScheduledAt),
+		NextAttemptAt:         utc(r.NextAttemptAt),
+		ExpiresAt:             utc(r.ExpiresAt),
+		AttemptCount:          int(r.AttemptCount),
+		MaxAttempts:           int(r.MaxAttempts),
+		LastError:             r.LastError,
+		Reason:                r.Reason,
+		ProviderID:            r.ProviderID,
+		LockedBy:              r.LockedBy,
+		LeasedUntil:           utc(r.LeasedUntil),
+		ErrorCode:             r.ErrorCode,
+		Provider:              r.Provider,
+		Warning:               r.Warning,
+		Group:                 r.Group,
+		Category:              r.Category,
+		TimeZone:              r.TimeZone,
+		Sensitive:             r.Sensitive,
+		User:                  r.User,
+		FallbackID:            r.FallbackID,
+		FallbackFor:           r.FallbackFor,
+		FallbackStarted:       r.FallbackStarted,
+		Digest:                Digest{Key: r.DigestKey, Window: r.DigestWindow},
+		DigestID:              r.DigestID,
+		DigestSize:            r.DigestSize,
+		DeliveryState:         DeliveryState(r.DeliveryState),
+		DeliveryStateAt:       utc(r.DeliveryStateAt),
+		ErasedAt:              utc(r.ErasedAt),
+		RedriveCount:          int(r.RedriveCount),
+		LastRedrivenAt:        utc(r.LastRedrivenAt),
+		ReconciliationGranted: r.Granted,
+		CreatedAt:             utc(r.Created),
+		UpdatedAt:             utc(r.Updated),
 	}
 	switch j.Status {
 	case StatusSent:
@@ -295,11 +329,13 @@ type AuditEntry struct {
 	Affected int
 
 	// The remaining fields name the action's subject. Those that do not apply are zero.
-	JobID, EventID            uuid.UUID
-	Channel                   Channel
-	Group, Category, Endpoint string
-	KeyName                   string // of an API key
-	User                      string // whose data was revealed or exported; empty once they are erased
+	JobID, EventID uuid.UUID
+	Channel        Channel
+	Group          string
+	Category       string
+	Endpoint       string
+	KeyName        string // of an API key
+	User           string // whose data was revealed or exported; empty once they are erased
 }
 
 // AuditParams holds the filters and pagination options for [Client.AuditLog]. An entry must match all filters exactly.
@@ -361,8 +397,18 @@ func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry
 
 func (c *Client) auditEntry(r *store.AuditEntry) AuditEntry {
 	e := AuditEntry{
-		At: utc(r.At), Action: r.What, AllTenants: r.Tenant == nil, Affected: r.Affected, JobID: r.JobID, EventID: r.EventID,
-		Channel: Channel(r.Channel), Group: r.Group, Category: r.Category, Endpoint: r.Endpoint, KeyName: r.KeyName, User: r.User,
+		At:         utc(r.At),
+		Action:     r.What,
+		AllTenants: r.Tenant == nil,
+		Affected:   r.Affected,
+		JobID:      r.JobID,
+		EventID:    r.EventID,
+		Channel:    Channel(r.Channel),
+		Group:      r.Group,
+		Category:   r.Category,
+		Endpoint:   r.Endpoint,
+		KeyName:    r.KeyName,
+		User:       r.User,
 	}
 	if r.Tenant != nil {
 		e.Tenant = *r.Tenant
@@ -406,8 +452,14 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 	for i := range rows {
 		r := &rows[i]
 		events[i] = JobEvent{
-			ID: r.ID, Topic: topicOf(r.Status), RedriveCount: int(r.RedriveCount), CreatedAt: utc(r.CreatedAt),
-			PublishedAt: utc(r.PublishedAt), ParkedAt: utc(r.ParkedAt), Reason: ParkedReason(r.Reason), Failures: int(r.Failures),
+			ID:           r.ID,
+			Topic:        topicOf(r.Status),
+			RedriveCount: int(r.RedriveCount),
+			CreatedAt:    utc(r.CreatedAt),
+			PublishedAt:  utc(r.PublishedAt),
+			ParkedAt:     utc(r.ParkedAt),
+			Reason:       ParkedReason(r.Reason),
+			Failures:     int(r.Failures),
 		}
 		if r.PublishedAt.IsZero() && r.ParkedAt.IsZero() {
 			events[i].NextAttemptAt = utc(r.NextAttemptAt)

@@ -445,10 +445,14 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 		own, defaults := cmp.Or(limits[name], &store.TenantLimits{Tenant: name}), limits[store.DefaultLimits]
 		effective[i] = own.Inherit(defaults)
 		page[i] = TenantSummary{
-			Tenant: name, Backlog: backlogs[name].Jobs, BacklogCapped: backlogs[name].Capped,
-			Limits:    storedLimits(*own, defaults),
-			SentToday: map[Channel]int64{}, SentThisMonth: map[Channel]int64{},
-			QuotaUsedToday: map[Channel]int64{}, QuotaUsedThisMonth: map[Channel]int64{},
+			Tenant:             name,
+			Backlog:            backlogs[name].Jobs,
+			BacklogCapped:      backlogs[name].Capped,
+			Limits:             storedLimits(*own, defaults),
+			SentToday:          map[Channel]int64{},
+			SentThisMonth:      map[Channel]int64{},
+			QuotaUsedToday:     map[Channel]int64{},
+			QuotaUsedThisMonth: map[Channel]int64{},
 		}
 		byName[name] = &page[i]
 	}

@@ -206,12 +206,14 @@ type Job struct {
 	LastRedrivenAt time.Time
 	// ReconciliationGranted reports whether recovery allowed one extra attempt because the outcome of the final attempt
 	// was unknown.
-	ReconciliationGranted     bool
-	CreatedAt                 time.Time
-	UpdatedAt                 time.Time
-	Group, Category, TimeZone string
-	Sensitive                 bool
-	User                      string // empty once the job is erased
+	ReconciliationGranted bool
+	CreatedAt             time.Time
+	UpdatedAt             time.Time
+	Group                 string
+	Category              string
+	TimeZone              string
+	Sensitive             bool
+	User                  string // empty once the job is erased
 	// FallbackID identifies the job's [Fallback], and FallbackFor a fallback's primary. Otherwise they are uuid.Nil.
 	FallbackID, FallbackFor uuid.UUID
 	// FallbackStarted is set on both jobs once the fallback has taken the primary's place.

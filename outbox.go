@@ -233,7 +233,8 @@ func (c *Client) publish(ctx context.Context, tx callerTx, e Event) (uuid.UUID, 
 		e.Tenant = *tenant
 	}
 	return perform(ctx, c, tx, action[uuid.UUID]{
-		name: "publish", check: cmp.Or(e.check(), err),
+		name:  "publish",
+		check: cmp.Or(e.check(), err),
 		run: func(q store.Querier) (uuid.UUID, error) {
 			return c.store.Publish(ctx, q, e.ID, e.Tenant, e.Topic, e.Key, e.Body)
 		},
@@ -334,8 +335,16 @@ var parkedCursor = cursorFormat[uuid.UUID]{
 
 func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 	e := ParkedEvent{
-		ID: r.ID, Topic: r.Topic, Key: r.Key, JobID: r.JobID, Endpoint: r.Endpoint, Reason: ParkedReason(r.Reason),
-		Failures: int(r.Failures), LastError: r.LastError, CreatedAt: utc(r.CreatedAt), ParkedAt: utc(r.ParkedAt),
+		ID:        r.ID,
+		Topic:     r.Topic,
+		Key:       r.Key,
+		JobID:     r.JobID,
+		Endpoint:  r.Endpoint,
+		Reason:    ParkedReason(r.Reason),
+		Failures:  int(r.Failures),
+		LastError: r.LastError,
+		CreatedAt: utc(r.CreatedAt),
+		ParkedAt:  utc(r.ParkedAt),
 	}
 	if r.JobID != uuid.Nil {
 		e.Topic, e.Key = topicOf(r.Status), r.JobID.String()
@@ -347,7 +356,9 @@ func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 // [ErrNotFound] if the event does not exist and [ErrNotParked] if it is not parked.
 func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) error {
 	_, err := perform(ctx, c, ownTx, action[none]{
-		name: "redrive", op: op, check: c.wholeOutbox(),
+		name:  "redrive",
+		op:    op,
+		check: c.wholeOutbox(),
 		run: func(q store.Querier) (none, error) {
 			done, found, err := c.store.RedriveEvent(ctx, q, id, store.By(op))
 			switch {
@@ -446,7 +457,11 @@ func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
 	list := make([]EndpointStatus, len(rows))
 	for i, r := range rows {
 		list[i] = EndpointStatus{
-			Name: r.Name, Failures: r.Failures, FailingSince: utc(r.FailingSince), DisabledAt: utc(r.DisabledAt), Reason: r.Reason,
+			Name:         r.Name,
+			Failures:     r.Failures,
+			FailingSince: utc(r.FailingSince),
+			DisabledAt:   utc(r.DisabledAt),
+			Reason:       r.Reason,
 		}
 	}
 	return list, nil
@@ -475,7 +490,9 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 		err = invalid("Limit", "must be between 0 and 1,000,000")
 	}
 	since, err := perform(ctx, c, ownTx, action[time.Time]{
-		name: "enable", op: p.Operation, check: cmp.Or(c.wholeOutbox(), checkName("Name", p.Name, maxEndpointBytes), err),
+		name:  "enable",
+		op:    p.Operation,
+		check: cmp.Or(c.wholeOutbox(), checkName("Name", p.Name, maxEndpointBytes), err),
 		run: func(q store.Querier) (time.Time, error) {
 			since, found, err := c.store.EnableEndpoint(ctx, q, p.Name, store.By(p.Operation))
 			if err == nil && !found {

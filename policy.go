@@ -119,7 +119,12 @@ func (p *Policy) rules() (category.Rules, error) {
 		if l.Window%time.Second != 0 {
 			return r, invalid(field+"Window", "must be a whole number of seconds")
 		}
-		r.Limits = append(r.Limits, ratelimit.QuotaLimit{Max: l.Max, Window: l.Window, Channel: string(l.Channel), Drop: l.Drop})
+		r.Limits = append(r.Limits, ratelimit.QuotaLimit{
+			Max:     l.Max,
+			Window:  l.Window,
+			Channel: string(l.Channel),
+			Drop:    l.Drop,
+		})
 	}
 	for i, q := range p.QuietHours {
 		period, err := q.period(fmt.Sprintf("QuietHours[%d].", i))
@@ -137,7 +142,12 @@ func (p *Policy) rules() (category.Rules, error) {
 }
 
 func (q QuietHours) period(field string) (category.Period, error) {
-	p := category.Period{From: category.MinuteOfDay(q.From), Until: category.MinuteOfDay(q.Until), Days: q.Days, Channel: string(q.Channel)}
+	p := category.Period{
+		From:    category.MinuteOfDay(q.From),
+		Until:   category.MinuteOfDay(q.Until),
+		Days:    q.Days,
+		Channel: string(q.Channel),
+	}
 	switch {
 	case p.From < 0 || p.From == category.MinutesPerDay:
 		return p, invalid(field+"From", `must be a time from "00:00" to "23:59"`)
@@ -158,10 +168,20 @@ func policyFromRules(r *category.Rules) Policy {
 	p.FallbackOnUndelivered = time.Duration(r.FallbackOnUndeliveredSeconds) * time.Second
 	p.ExpireAfter = time.Duration(r.ExpireAfterSeconds) * time.Second
 	for _, l := range r.Limits {
-		p.Limits = append(p.Limits, CategoryLimit{Max: l.Max, Window: l.Window, Channel: Channel(l.Channel), Drop: l.Drop})
+		p.Limits = append(p.Limits, CategoryLimit{
+			Max:     l.Max,
+			Window:  l.Window,
+			Channel: Channel(l.Channel),
+			Drop:    l.Drop,
+		})
 	}
 	for _, q := range r.QuietHours {
-		p.QuietHours = append(p.QuietHours, QuietHours{From: category.TimeOfDay(q.From), Until: category.TimeOfDay(q.Until), Days: slices.Clone(q.Days), Channel: Channel(q.Channel)})
+		p.QuietHours = append(p.QuietHours, QuietHours{
+			From:    category.TimeOfDay(q.From),
+			Until:   category.TimeOfDay(q.Until),
+			Days:    slices.Clone(q.Days),
+			Channel: Channel(q.Channel),
+		})
 	}
 	return p
 }
@@ -213,13 +233,19 @@ func (ps Policies) row(name string, p *Policy) (store.Policy, error) {
 		err = invalid("Essential", "can be set only in the category's default policy, by an operator with access to all tenants")
 	}
 	text, jsonErr := json.Marshal(rules)
-	return store.Policy{PolicyKey: key, Rules: string(text), ExpireAfterSeconds: rules.ExpireAfterSeconds}, cmp.Or(keyErr, err, jsonErr)
+	return store.Policy{
+		PolicyKey:          key,
+		Rules:              string(text),
+		ExpireAfterSeconds: rules.ExpireAfterSeconds,
+	}, cmp.Or(keyErr, err, jsonErr)
 }
 
 func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy, op Operation) error {
 	row, err := ps.row(name, p)
 	warning, err := perform(ctx, ps.c, tx, action[string]{
-		name: "change policy", op: op, check: err,
+		name:  "change policy",
+		op:    op,
+		check: err,
 		run: func(q store.Querier) (warning string, _ error) {
 			err := ps.locked(ctx, q, row.PolicyKey, op, func(old, def *category.Policy) (string, error) {
 				next := category.Decode(row).Rules
@@ -258,7 +284,9 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 	var p Policy
 	var warning string
 	_, err = perform(ctx, ps.c, ownTx, action[none]{
-		name: "change policy", op: op, check: err,
+		name:  "change policy",
+		op:    op,
+		check: err,
 		run: func(q store.Querier) (none, error) {
 			return none{}, ps.locked(ctx, q, key, op, func(old, def *category.Policy) (string, error) {
 				if old.Err != nil {
@@ -427,7 +455,9 @@ func (ps Policies) DeleteSQLTx(ctx context.Context, tx SQLTx, category string, o
 func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Operation) error {
 	key, err := ps.key(name)
 	_, err = perform(ctx, ps.c, tx, action[none]{
-		name: "change policy", op: op, check: err,
+		name:  "change policy",
+		op:    op,
+		check: err,
 		run: func(q store.Querier) (none, error) {
 			existed, err := ps.c.store.DeletePolicy(ctx, q, key, store.By(op))
 			if err == nil && !existed {
@@ -516,7 +546,13 @@ var policyCursor = cursorFormat[store.PolicyKey]{
 
 func storedPolicy(p *category.Policy) (StoredPolicy, error) {
 	r := &p.Row
-	return StoredPolicy{Policy: policyFromRules(&p.Rules), Category: r.Category, Override: r.Override, Tenant: r.Tenant, UpdatedAt: utc(r.UpdatedAt)}, p.Err
+	return StoredPolicy{
+		Policy:    policyFromRules(&p.Rules),
+		Category:  r.Category,
+		Override:  r.Override,
+		Tenant:    r.Tenant,
+		UpdatedAt: utc(r.UpdatedAt),
+	}, p.Err
 }
 
 // TenantSenders manages the stored lists of addresses and domains that tenants' emails may use as their from. A stored list
@@ -538,7 +574,9 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 	}
 	var removed []string
 	return perform(ctx, c, ownTx, action[[]string]{
-		name: "set senders", op: op, check: err,
+		name:  "set senders",
+		op:    op,
+		check: err,
 		run: func(q store.Querier) ([]string, error) {
 			if err := c.store.CheckNotPurging(ctx, q, tenant); err != nil {
 				return nil, err
@@ -579,7 +617,9 @@ func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error
 func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation) error {
 	c := ts.c
 	_, err := perform(ctx, c, ownTx, action[none]{
-		name: "delete senders", op: op, check: c.checkManaged(tenant),
+		name:  "delete senders",
+		op:    op,
+		check: c.checkManaged(tenant),
 		run: func(q store.Querier) (none, error) {
 			found, err := c.store.DeleteSenders(ctx, q, tenant, store.By(op))
 			if err == nil && !found {

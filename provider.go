@@ -354,7 +354,9 @@ func Skip(reason string) error { return &skipError{cmp.Or(cleanText(reason, 255)
 
 type snoozeError struct{ until time.Time }
 
-func (e *snoozeError) Error() string { return "snoozed until " + e.until.UTC().Format(time.RFC3339) }
+func (e *snoozeError) Error() string {
+	return "snoozed until " + e.until.UTC().Format(time.RFC3339)
+}
 
 type skipError struct{ reason string }
 

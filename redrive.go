@@ -17,7 +17,8 @@ import (
 // sensitive or has a fallback that started, Redrive returns the job and [ErrNotRedrivable].
 func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	return perform(ctx, c, ownTx, action[Job]{
-		name: "redrive", op: op,
+		name: "redrive",
+		op:   op,
 		run: func(q store.Querier) (Job, error) {
 			done, err := c.store.Redrive(ctx, q, id, c.tenant, store.By(op))
 			if err != nil {
@@ -30,7 +31,9 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 			}
 			return job, err
 		},
-		done: c.logJob("job.redriven", op), refused: c.logRefusal("job.redriven_refused", op), wakes: c.wakers,
+		done:    c.logJob("job.redriven", op),
+		refused: c.logRefusal("job.redriven_refused", op),
+		wakes:   c.wakers,
 	})
 }
 
@@ -231,8 +234,9 @@ type Redrive struct {
 	Until     time.Time
 	PerSecond float64
 
-	CreatedSince, CreatedUntil time.Time
-	ErrorContains              string
+	CreatedSince  time.Time
+	CreatedUntil  time.Time
+	ErrorContains string
 
 	StartedAt time.Time
 	EndedAt   time.Time // zero until it is done or cancelled
@@ -277,7 +281,12 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 	target.Evident = duplicateWarning(count)
 	if p.Channel != "" {
 		target.Exact = store.Filter{
-			Tenant: r.Tenant, Channel: &r.Channel, Status: &r.Status, RecipientKeys: r.RecipientKeys, Created: r.Created, Error: r.ErrorFilter,
+			Tenant:        r.Tenant,
+			Channel:       &r.Channel,
+			Status:        &r.Status,
+			RecipientKeys: r.RecipientKeys,
+			Created:       r.Created,
+			Error:         r.ErrorFilter,
 		}
 	}
 	if p.DryRun {
@@ -286,7 +295,8 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 		return c.redriveFromRow(&r), nil
 	}
 	return perform(ctx, c, ownTx, action[Redrive]{
-		name: "start a redrive", op: p.Operation,
+		name: "start a redrive",
+		op:   p.Operation,
 		run: func(q store.Querier) (Redrive, error) {
 			var started store.Redrive
 			err := c.store.WithinCap(ctx, q, store.CapRedrives, []string{c.tenantName()}, func() (err error) {
@@ -306,7 +316,13 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 // newRedrive validates p and builds the redrive's row, without the count.
 func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store.Redrive, err error) {
 	bulk, err := c.bulk(ctx, RedriveParams{
-		Status: p.Status, Recipient: p.Recipient, Tenant: p.Tenant, Since: p.Since, PerSecond: p.PerSecond, Operation: p.Operation, Limit: 1,
+		Status:    p.Status,
+		Recipient: p.Recipient,
+		Tenant:    p.Tenant,
+		Since:     p.Since,
+		PerSecond: p.PerSecond,
+		Operation: p.Operation,
+		Limit:     1,
 	})
 	if err != nil {
 		return r, err
@@ -314,7 +330,8 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store
 	r = store.Redrive{
 		Choice:    store.Choice{Bulk: bulk, Channel: string(p.Channel), Before: p.Until},
 		Owner:     c.tenant,
-		PerSecond: p.PerSecond, By: store.By(p.Operation),
+		PerSecond: p.PerSecond,
+		By:        store.By(p.Operation),
 	}
 	if p.Channel != "" {
 		if err := checkChannel("Channel", p.Channel); err != nil {
@@ -336,10 +353,24 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store
 
 func (c *Client) redriveFromRow(r *store.Redrive) Redrive {
 	out := Redrive{
-		ID: r.ID, State: RedriveState(r.State), Failure: r.Failure, Total: r.Total, More: r.More, Done: r.Done,
-		Status: statuses[r.Status], Channel: Channel(r.Channel), Error: r.Kind, Since: utc(r.Since), Until: utc(r.Before), PerSecond: r.PerSecond,
-		StartedAt: utc(r.StartedAt), EndedAt: utc(r.EndedAt), StartedBy: Operation(r.By),
-		CreatedSince: utc(r.Created.Since), CreatedUntil: utc(r.Created.Until), ErrorContains: r.Contains,
+		ID:            r.ID,
+		State:         RedriveState(r.State),
+		Failure:       r.Failure,
+		Total:         r.Total,
+		More:          r.More,
+		Done:          r.Done,
+		Status:        statuses[r.Status],
+		Channel:       Channel(r.Channel),
+		Error:         r.Kind,
+		Since:         utc(r.Since),
+		Until:         utc(r.Before),
+		PerSecond:     r.PerSecond,
+		StartedAt:     utc(r.StartedAt),
+		EndedAt:       utc(r.EndedAt),
+		StartedBy:     Operation(r.By),
+		CreatedSince:  utc(r.Created.Since),
+		CreatedUntil:  utc(r.Created.Until),
+		ErrorContains: r.Contains,
 	}
 	if c.tenant == nil {
 		out.ChangedBy = Operation(r.ChangedBy)
@@ -410,7 +441,8 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 	}
 	changed := false
 	return perform(ctx, c, ownTx, action[Redrive]{
-		name: "change a redrive", op: op,
+		name: "change a redrive",
+		op:   op,
 		run: func(q store.Querier) (r Redrive, err error) {
 			if changed, err = c.store.ChangeRedrive(ctx, q, id, c.tenant, states, string(to), store.By(op)); err != nil {
 				return r, err

@@ -219,8 +219,11 @@ func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Co
 func (r *Relay) register(ctx context.Context, own *pgxpool.Pool) (wait func()) {
 	settings := append(r.settings(), eventRetentionSettings(r.cfg.EventRetention, r.cfg.ParkedRetention)...)
 	process := heartbeat.Process{
-		Store: r.store, Pool: own, Logger: r.log, Call: r.engine.Load().BackgroundCall,
-		Row: store.Process{Role: store.RoleRelay, Name: r.cfg.ID, Settings: settings},
+		Store:  r.store,
+		Pool:   own,
+		Logger: r.log,
+		Call:   r.engine.Load().BackgroundCall,
+		Row:    store.Process{Role: store.RoleRelay, Name: r.cfg.ID, Settings: settings},
 	}
 	var running sync.WaitGroup
 	running.Go(func() { process.Run(ctx) })
@@ -255,8 +258,10 @@ func eventRetentionSettings(published, parked time.Duration) (all []registration
 func (r *Relay) listen(ctx context.Context, own *pgxpool.Pool) (wait func()) {
 	e := r.engine.Load()
 	l, wait := dbpool.Listen(ctx, own, listen.Config{
-		Store: r.store, Logger: r.log, Send: dbpool.Notifier(e.BackgroundCall, r.store, own),
-		Wake: map[string]func(){store.KindEvents: e.Wake},
+		Store:  r.store,
+		Logger: r.log,
+		Send:   dbpool.Notifier(e.BackgroundCall, r.store, own),
+		Wake:   map[string]func(){store.KindEvents: e.Wake},
 	})
 	r.listener.Store(l)
 	return wait
@@ -274,14 +279,29 @@ const maxRelayPause = 30 * time.Second
 
 func (r *Relay) engineConfig(own *pgxpool.Pool) relay.Config {
 	cfg := relay.Config{
-		EndpointSync: testmode.Get(&r.cfg).EndpointSync,
-		Store:        r.store, Pool: own, Connections: dbpool.Taken(own, !r.cfg.PollOnly), Logger: r.cfg.Logger, ID: r.cfg.ID,
-		Concurrency: r.cfg.Concurrency, PollInterval: r.cfg.PollInterval, Timeout: r.cfg.Timeout, Lease: r.cfg.Lease,
-		SampleInterval: r.cfg.SampleInterval, ShutdownTimeout: r.cfg.ShutdownTimeout, Retention: r.cfg.EventRetention,
+		EndpointSync:    testmode.Get(&r.cfg).EndpointSync,
+		Store:           r.store,
+		Pool:            own,
+		Connections:     dbpool.Taken(own, !r.cfg.PollOnly),
+		Logger:          r.cfg.Logger,
+		ID:              r.cfg.ID,
+		Concurrency:     r.cfg.Concurrency,
+		PollInterval:    r.cfg.PollInterval,
+		Timeout:         r.cfg.Timeout,
+		Lease:           r.cfg.Lease,
+		SampleInterval:  r.cfg.SampleInterval,
+		ShutdownTimeout: r.cfg.ShutdownTimeout,
+		Retention:       r.cfg.EventRetention,
 		ParkedRetention: r.cfg.ParkedRetention,
-		MaxAttempts:     r.cfg.MaxAttempts, Publish: r.publish, Delay: r.delay, CancelCause: ErrLeaseLost, Clean: cleanError,
-		Random: rand.Float64, Thresholds: failureThresholds(), MaxPause: maxRelayPause,
-		Clock: r.cfg.clock,
+		MaxAttempts:     r.cfg.MaxAttempts,
+		Publish:         r.publish,
+		Delay:           r.delay,
+		CancelCause:     ErrLeaseLost,
+		Clean:           cleanError,
+		Random:          rand.Float64,
+		Thresholds:      failureThresholds(),
+		MaxPause:        maxRelayPause,
+		Clock:           r.cfg.clock,
 	}
 	if p, ok := r.cfg.Publisher.(EndpointPublisher); ok {
 		cfg.Endpoint = func(e *relay.Event) relay.Endpoint { return r.endpoint(p.Endpoint(eventOf(e))) }
@@ -320,17 +340,32 @@ func (r *Relay) endpoint(ep Endpoint) relay.Endpoint {
 		return relay.Endpoint{}
 	}
 	return relay.Endpoint{
-		Name: ep.Name, Target: ep.Target, Concurrency: max(ep.Concurrency, 0), MaxAttempts: max(ep.MaxAttempts, 0),
-		DisableAfter: max(ep.DisableAfter, 0), Schedule: string(ep.Schedule),
+		Name:         ep.Name,
+		Target:       ep.Target,
+		Concurrency:  max(ep.Concurrency, 0),
+		MaxAttempts:  max(ep.MaxAttempts, 0),
+		DisableAfter: max(ep.DisableAfter, 0),
+		Schedule:     string(ep.Schedule),
 	}
 }
 
 // eventOf converts a stored event. The topic and key of a job's event are derived, not stored.
 func eventOf(e *relay.Event) Event {
 	out := Event{
-		ID: e.ID, Topic: e.Topic, Key: e.Key, Body: e.Body, CreatedAt: utc(e.CreatedAt), Attempt: int(e.Failures) + 1,
-		AttemptedAt: utc(e.AttemptedAt()), Tenant: e.Tenant, Channel: Channel(e.Channel), IdempotencyKey: e.IdempotencyKey,
-		User: e.User, Group: e.Group, Category: e.Category, Reason: e.Reason,
+		ID:             e.ID,
+		Topic:          e.Topic,
+		Key:            e.Key,
+		Body:           e.Body,
+		CreatedAt:      utc(e.CreatedAt),
+		Attempt:        int(e.Failures) + 1,
+		AttemptedAt:    utc(e.AttemptedAt()),
+		Tenant:         e.Tenant,
+		Channel:        Channel(e.Channel),
+		IdempotencyKey: e.IdempotencyKey,
+		User:           e.User,
+		Group:          e.Group,
+		Category:       e.Category,
+		Reason:         e.Reason,
 	}
 	if e.JobID != uuid.Nil {
 		out.Topic, out.Key = topicOf(e.Status), e.JobID.String()
@@ -374,8 +409,10 @@ func publishResult(err error) relay.Result {
 	after, _ := RetryDelay(err)
 	var overload interface{ Overloaded() bool }
 	return relay.Result{
-		Class: class, RetryAfter: after, Overloaded: errors.As(err, &overload) && overload.Overloaded(),
-		Error: cleanText(string(class)+": "+err.Error(), maxEventErrorBytes),
+		Class:      class,
+		RetryAfter: after,
+		Overloaded: errors.As(err, &overload) && overload.Overloaded(),
+		Error:      cleanText(string(class)+": "+err.Error(), maxEventErrorBytes),
 	}
 }
 
@@ -424,11 +461,13 @@ type OutboxStats struct {
 
 // RelayStats holds a relay's counters since it started and its latest sample of the outbox.
 type RelayStats struct {
-	Claimed, Published, Failed int64
-	Parked                     int64 // failures that parked the event
-	Released                   int64 // events released without a failure: shutdown, or a busy or unavailable receiver
-	LeaseLost                  int64 // results discarded because the lease was lost
-	Sending                    int   // events currently in flight
+	Claimed   int64
+	Published int64
+	Failed    int64
+	Parked    int64 // failures that parked the event
+	Released  int64 // events released without a failure: shutdown, or a busy or unavailable receiver
+	LeaseLost int64 // results discarded because the lease was lost
+	Sending   int   // events currently in flight
 	// PolledAt is when the relay last polled, or skipped a poll because it was at capacity. It is zero before the first
 	// poll.
 	PolledAt time.Time
@@ -448,8 +487,14 @@ func (r *Relay) Stats() RelayStats {
 	}
 	c := e.Counts()
 	stats := RelayStats{
-		Claimed: c.Claimed, Published: c.Published, Failed: c.Failed, Parked: c.Parked, Released: c.Released,
-		LeaseLost: c.LeaseLost, Sending: c.Sending, PolledAt: c.PolledAt,
+		Claimed:   c.Claimed,
+		Published: c.Published,
+		Failed:    c.Failed,
+		Parked:    c.Parked,
+		Released:  c.Released,
+		LeaseLost: c.LeaseLost,
+		Sending:   c.Sending,
+		PolledAt:  c.PolledAt,
 	}
 	if l := r.listener.Load(); l != nil {
 		stats.Listening = l.Listening()
@@ -462,8 +507,14 @@ func (r *Relay) Stats() RelayStats {
 
 func outboxStats(o store.Outbox) OutboxStats {
 	stats := OutboxStats{
-		Pending: o.Pending, Parked: o.Parked, Held: o.Disabled, Published: o.Published, Estimated: o.Capped || o.Estimated,
-		OldestPending: o.OldestPending, OldestDue: max(o.OldestDue, o.DeliveryLag), Failing: make(map[int]int64, len(o.Failing)),
+		Pending:           o.Pending,
+		Parked:            o.Parked,
+		Held:              o.Disabled,
+		Published:         o.Published,
+		Estimated:         o.Capped || o.Estimated,
+		OldestPending:     o.OldestPending,
+		OldestDue:         max(o.OldestDue, o.DeliveryLag),
+		Failing:           make(map[int]int64, len(o.Failing)),
 		DisabledEndpoints: o.DisabledEndpoints,
 	}
 	for i, least := range failureThresholds() {
@@ -500,7 +551,9 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (t *tenantRelay, err
 	return t, nil
 }
 
-func (t *tenantRelay) retention() time.Duration { return cmp.Or(t.webhooks.Retention, 30*24*time.Hour) }
+func (t *tenantRelay) retention() time.Duration {
+	return cmp.Or(t.webhooks.Retention, 30*24*time.Hour)
+}
 
 // settings returns what must match among the processes that use tenants' endpoints. t may be nil.
 func (t *tenantRelay) settings() []registration.Setting {
@@ -565,7 +618,13 @@ func tenantEndpointOf(e *relay.Event) relay.Endpoint {
 	if to == nil {
 		return relay.Endpoint{}
 	}
-	return relay.Endpoint{Name: to.ID, Target: to.Target, Concurrency: 10, DisableAfter: 5 * 24 * time.Hour, Schedule: string(ScheduleWebhooks)}
+	return relay.Endpoint{
+		Name:         to.ID,
+		Target:       to.Target,
+		Concurrency:  10,
+		DisableAfter: 5 * 24 * time.Hour,
+		Schedule:     string(ScheduleWebhooks),
+	}
 }
 
 func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result {

@@ -132,7 +132,13 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 	if err != nil {
 		return Replayed{}, err
 	}
-	r := &replay{Replayed: Replayed{Ignored: h.Ignored}, c: c, op: p.Operation, events: h.Events, warnings: map[string]bool{}}
+	r := &replay{
+		Replayed: Replayed{Ignored: h.Ignored},
+		c:        c,
+		op:       p.Operation,
+		events:   h.Events,
+		warnings: map[string]bool{},
+	}
 	r.users = core.Of(c).StoredUsers().Directory
 	unclear, warning := h.ListUnclear()
 	for _, id := range unclear {
@@ -298,7 +304,11 @@ func omissionsIn(requests map[uuid.UUID]*journal.Event) map[uuid.UUID]store.Omis
 }
 
 func (r *replay) jobs(ctx context.Context) error {
-	calls := replayedCalls{at: map[uuid.UUID]time.Time{}, unknown: map[uuid.UUID]bool{}, items: map[uuid.UUID][]uuid.UUID{}}
+	calls := replayedCalls{
+		at:      map[uuid.UUID]time.Time{},
+		unknown: map[uuid.UUID]bool{},
+		items:   map[uuid.UUID][]uuid.UUID{},
+	}
 	requests, failures := map[uuid.UUID]*journal.Event{}, map[uuid.UUID]*journal.Event{}
 	for _, e := range r.ofType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
 		switch id := e.Subject(); {
@@ -559,8 +569,18 @@ func (r *replay) preferences(ctx context.Context) error {
 // entryOf returns the suppression that an event is about. Its Hash is zero if the event has only its ID.
 func (r *replay) entryOf(e *journal.Event) store.Suppression {
 	s := store.Suppression{
-		ID: e.SuppressionID, Tenant: e.Tenant, AllTenants: e.AllTenants, Channel: e.Channel, Category: e.Category, Reason: e.Reason,
-		Provider: e.Provider, Source: e.Source, JobID: e.JobID, JobCategory: e.JobCategory, CreatedAt: e.At, ExpiresAt: e.ExpiresAt,
+		ID:          e.SuppressionID,
+		Tenant:      e.Tenant,
+		AllTenants:  e.AllTenants,
+		Channel:     e.Channel,
+		Category:    e.Category,
+		Reason:      e.Reason,
+		Provider:    e.Provider,
+		Source:      e.Source,
+		JobID:       e.JobID,
+		JobCategory: e.JobCategory,
+		CreatedAt:   e.At,
+		ExpiresAt:   e.ExpiresAt,
 	}
 	switch {
 	case e.Type == journal.SuppressionChanged:
@@ -609,7 +629,10 @@ func (r *replay) suppressions(ctx context.Context) error {
 		} else if removals[s.ID] > 0 { // an opt-in follows
 			return false, nil
 		}
-		err := r.c.inTx(ctx, func(q store.Querier) (err error) { n, err = apply(ctx, q, s); return err })
+		err := r.c.inTx(ctx, func(q store.Querier) (err error) {
+			n, err = apply(ctx, q, s)
+			return err
+		})
 		return n > 0, err
 	})
 }
@@ -752,7 +775,11 @@ func (r *replay) erasures(ctx context.Context) error {
 		} else if id != "" {
 			return true, r.users.ReplayErasure(ctx, e.Tenant, id, store.By(r.op))
 		}
-		p, c := EraseParams{Recipient: names.erased(e, e.AddressHashes...), User: names.erased(e, e.UserHash), Operation: r.op}, r.c
+		p, c := EraseParams{
+			Recipient: names.erased(e, e.AddressHashes...),
+			User:      names.erased(e, e.UserHash),
+			Operation: r.op,
+		}, r.c
 		if p.Recipient == "" && p.User == "" {
 			return false, nil
 		} else if !e.AllTenants {

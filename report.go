@@ -120,8 +120,16 @@ func reportsFromRows(job *Job, rows []store.Report) []Report {
 	for i := range rows {
 		r := &rows[i]
 		reports[i] = Report{
-			Provider: r.Provider, Kind: ReportKind(r.Kind), JobID: job.ID, Channel: job.Channel, At: utc(r.At), Code: r.Code,
-			SuppressFor: r.SuppressFor, Unauthenticated: !r.Authenticated, MayBeOptOut: r.MayBeOptOut, List: r.List,
+			Provider:        r.Provider,
+			Kind:            ReportKind(r.Kind),
+			JobID:           job.ID,
+			Channel:         job.Channel,
+			At:              utc(r.At),
+			Code:            r.Code,
+			SuppressFor:     r.SuppressFor,
+			Unauthenticated: !r.Authenticated,
+			MayBeOptOut:     r.MayBeOptOut,
+			List:            r.List,
 		}
 		if job.ErasedAt.IsZero() { // an earlier release erases a job without deleting its reports
 			reports[i].ProviderID = r.ProviderID
@@ -202,10 +210,20 @@ func (r *Report) check(field string) error {
 func (c *Client) normalizeReport(r *Report) deliveryreport.Report {
 	channel := c.knownChannel(r.Channel)
 	row := store.Report{
-		ReportID: store.ReportID{JobID: r.JobID}, Kind: string(r.Kind), Provider: r.Provider, ProviderID: cleanText(r.ProviderID, 255),
-		Tenant: c.tenant, Channel: string(channel), At: r.At, Code: cleanText(r.Code, 64), Detail: cleanText(r.Detail, 1024),
-		SuppressFor: r.SuppressFor, Authenticated: !r.Unauthenticated, Events: c.cfg.ReportEvents, MayBeOptOut: r.MayBeOptOut,
-		List: r.List,
+		ReportID:      store.ReportID{JobID: r.JobID},
+		Kind:          string(r.Kind),
+		Provider:      r.Provider,
+		ProviderID:    cleanText(r.ProviderID, 255),
+		Tenant:        c.tenant,
+		Channel:       string(channel),
+		At:            r.At,
+		Code:          cleanText(r.Code, 64),
+		Detail:        cleanText(r.Detail, 1024),
+		SuppressFor:   r.SuppressFor,
+		Authenticated: !r.Unauthenticated,
+		Events:        c.cfg.ReportEvents,
+		MayBeOptOut:   r.MayBeOptOut,
+		List:          r.List,
 	}
 	if r.Address != "" {
 		row.Address = c.suppressionAddress(channel, r.Address)
@@ -259,7 +277,10 @@ type (
 
 func newReportCommits(c *Client) *reportCommits {
 	return &reportCommits{
-		Run: c.commitReportCalls, Name: "RecordReports", Logger: c.log, Unshared: c.hooked,
+		Run:      c.commitReportCalls,
+		Name:     "RecordReports",
+		Logger:   c.log,
+		Unshared: c.hooked,
 		Alone: func(ctx context.Context, call *reportCall) {
 			call.Result, call.Err = c.commitReports(ctx, call.Request)
 		},
@@ -310,7 +331,8 @@ func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
 func (c *Client) RecordReportAuth(ctx context.Context, provider string, authentic bool) error {
 	tenant := cmp.Or(c.tenant, new(""))
 	_, err := perform(ctx, c, ownTx, action[none]{
-		name: "record report authentication", check: checkChannel("provider", Channel(provider)),
+		name:  "record report authentication",
+		check: checkChannel("provider", Channel(provider)),
 		run: func(q store.Querier) (none, error) {
 			return none{}, c.store.RecordReportAuth(ctx, q, *tenant, provider, authentic)
 		},
@@ -338,8 +360,11 @@ type DeliverabilityCounts struct {
 	// Group and Category are set only with ByGroup and ByCategory. They are empty for the jobs that have none.
 	Group, Category string
 	// Sent is the number of jobs that are SENT, or that were reported as delivered, bounced or complained.
-	Sent                                    int
-	Delivered, Bounced, Complained, Dropped int
+	Sent       int
+	Delivered  int
+	Bounced    int
+	Complained int
+	Dropped    int
 	// HardBounced is the part of Bounced whose address is invalid. It omits erased jobs, whose reports are deleted.
 	HardBounced int
 }
@@ -390,8 +415,16 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 	for _, s := range slices.SortedFunc(maps.Keys(found.Counts), store.Source.Compare) {
 		n := found.Counts[s]
 		page.Items = append(page.Items, DeliverabilityCounts{
-			Tenant: s.Tenant, Channel: Channel(s.Channel), Group: s.Group, Category: s.Category, Sent: n.Sent, Delivered: n.Delivered,
-			Bounced: n.Bounced, Complained: n.Complained, Dropped: n.Dropped, HardBounced: n.HardBounced,
+			Tenant:      s.Tenant,
+			Channel:     Channel(s.Channel),
+			Group:       s.Group,
+			Category:    s.Category,
+			Sent:        n.Sent,
+			Delivered:   n.Delivered,
+			Bounced:     n.Bounced,
+			Complained:  n.Complained,
+			Dropped:     n.Dropped,
+			HardBounced: n.HardBounced,
 		})
 	}
 	slices.SortStableFunc(page.Items, func(a, b DeliverabilityCounts) int {
@@ -407,8 +440,21 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 }
 
 func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, error) {
-	list, err := c.filter(&ListParams{Tenant: p.Tenant, Group: p.Group, Category: p.Category, Channel: p.Channel, Since: p.Since, Until: p.Until})
-	f := store.CountFilter{Tenant: c.tenant, Channel: list.Channel, Created: list.Created, ByGroup: p.ByGroup, ByCategory: p.ByCategory}
+	list, err := c.filter(&ListParams{
+		Tenant:   p.Tenant,
+		Group:    p.Group,
+		Category: p.Category,
+		Channel:  p.Channel,
+		Since:    p.Since,
+		Until:    p.Until,
+	})
+	f := store.CountFilter{
+		Tenant:     c.tenant,
+		Channel:    list.Channel,
+		Created:    list.Created,
+		ByGroup:    p.ByGroup,
+		ByCategory: p.ByCategory,
+	}
 	if p.Tenant != "" {
 		f.Tenant = &p.Tenant
 	}

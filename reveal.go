@@ -51,7 +51,9 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 	}
 	var state store.RenderState // for an item, that of its digest
 	r, err := perform(ctx, c, ownTx, action[Revealed]{
-		name: "reveal", op: op, check: err,
+		name:  "reveal",
+		op:    op,
+		check: err,
 		run: func(q store.Querier) (Revealed, error) {
 			found, err := c.store.Reveal(ctx, q, id, c.tenant, store.By(op))
 			if err != nil || len(found) == 0 {
@@ -173,10 +175,18 @@ func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) e
 	payload, err := r.withoutItems(was.Omitted)
 	if err == nil && set != nil {
 		job := &templateaccess.Job{
-			Channel: string(j.Channel), User: j.User, Category: j.Category, TimeZone: was.TimeZone, Link: link, Essential: was.Essential,
-			FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)), Payload: payload, IsDigest: j.DigestSize > 0, DigestKey: j.Digest.Key,
-			PolicyZone:  *cmp.Or(was.PolicyZone, new("UTC")),
-			ChosenTitle: was.ChosenTitle,
+			Channel:        string(j.Channel),
+			User:           j.User,
+			Category:       j.Category,
+			TimeZone:       was.TimeZone,
+			Link:           link,
+			Essential:      was.Essential,
+			FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)),
+			Payload:        payload,
+			IsDigest:       j.DigestSize > 0,
+			DigestKey:      j.Digest.Key,
+			PolicyZone:     *cmp.Or(was.PolicyZone, new("UTC")),
+			ChosenTitle:    was.ChosenTitle,
 			Unread: func() (int, error) {
 				if state.Unread == nil {
 					r.note("The number of unread items was not recorded, and is shown as 1.")
@@ -268,8 +278,12 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *conte
 		return ""
 	}
 	r := store.Rendering{
-		Version: version, TimeZone: d.TimeZone, PolicyZone: notes.UsedPolicyZone(), LinkBytes: len(d.UnsubscribeURL), Essential: d.Essential,
-		Checksum: new(checksum(withShownLink(d.Payload, d.UnsubscribeURL))),
+		Version:    version,
+		TimeZone:   d.TimeZone,
+		PolicyZone: notes.UsedPolicyZone(),
+		LinkBytes:  len(d.UnsubscribeURL),
+		Essential:  d.Essential,
+		Checksum:   new(checksum(withShownLink(d.Payload, d.UnsubscribeURL))),
 	}
 	if choice := notes.Choice(); choice != nil {
 		r.ChosenTitle = &choice.Title

@@ -125,7 +125,8 @@ func (c *Client) ScheduleManySQLTx(ctx context.Context, tx SQLTx, ns []Notificat
 
 func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification) ([]Scheduled, error) {
 	return perform(ctx, c, tx, action[[]Scheduled]{
-		name: "schedule", wakes: c.wakers,
+		name:  "schedule",
+		wakes: c.wakers,
 		run: func(q store.Querier) ([]Scheduled, error) {
 			b, err := c.newBatch(ctx, q, ns)
 			if err != nil {
@@ -255,12 +256,26 @@ func (c *Client) scheduled(r *producer.Result) Scheduled {
 
 func freshJob(n *store.NewJob, in store.Inserted) Job {
 	return Job{
-		Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive, User: n.User,
-		Digest: Digest{Key: n.DigestKey, Window: n.DigestWindow},
-		ID:     in.ID, Status: StatusPending, Tenant: n.Tenant, IdempotencyKey: n.Key, Recipient: n.Recipient,
-		Channel: Channel(n.Channel), Priority: Priority(n.Priority), MaxAttempts: int(n.MaxAttempts),
-		ScheduledAt: in.ScheduledAt.UTC(), NextAttemptAt: in.NextAttemptAt.UTC(), ExpiresAt: n.ExpiresAt,
-		CreatedAt: in.CreatedAt.UTC(), UpdatedAt: in.CreatedAt.UTC(), FallbackID: in.FallbackID,
+		Group:          n.Group,
+		Category:       n.Category,
+		TimeZone:       n.TimeZone,
+		Sensitive:      n.Sensitive,
+		User:           n.User,
+		Digest:         Digest{Key: n.DigestKey, Window: n.DigestWindow},
+		ID:             in.ID,
+		Status:         StatusPending,
+		Tenant:         n.Tenant,
+		IdempotencyKey: n.Key,
+		Recipient:      n.Recipient,
+		Channel:        Channel(n.Channel),
+		Priority:       Priority(n.Priority),
+		MaxAttempts:    int(n.MaxAttempts),
+		ScheduledAt:    in.ScheduledAt.UTC(),
+		NextAttemptAt:  in.NextAttemptAt.UTC(),
+		ExpiresAt:      n.ExpiresAt,
+		CreatedAt:      in.CreatedAt.UTC(),
+		UpdatedAt:      in.CreatedAt.UTC(),
+		FallbackID:     in.FallbackID,
 	}
 }
 

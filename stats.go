@@ -61,7 +61,13 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	if err != nil {
 		return Stats{}, databaseError("stats", err)
 	}
-	stats := Stats{Jobs: make(map[Status]int64, len(statuses)), Estimated: rows.Estimated, QueueLag: rows.Lag, DeadRows: rows.DeadRows, SnapshotAge: rows.SnapshotAge}
+	stats := Stats{
+		Jobs:        make(map[Status]int64, len(statuses)),
+		Estimated:   rows.Estimated,
+		QueueLag:    rows.Lag,
+		DeadRows:    rows.DeadRows,
+		SnapshotAge: rows.SnapshotAge,
+	}
 	for i, status := range statuses {
 		stats.Jobs[status] = rows.ByStatus[int16(i)]
 	}
@@ -152,8 +158,14 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 	for i := range rows {
 		r := &rows[i]
 		all[i] = Outcomes{
-			At: utc(r.At), Channel: Channel(r.Channel), Sent: r.Sent, Retried: r.Retried, Failed: r.Failed, DeadLettered: r.DeadLettered,
-			MeanLate: r.MeanLate, MostLate: r.MostLate,
+			At:           utc(r.At),
+			Channel:      Channel(r.Channel),
+			Sent:         r.Sent,
+			Retried:      r.Retried,
+			Failed:       r.Failed,
+			DeadLettered: r.DeadLettered,
+			MeanLate:     r.MeanLate,
+			MostLate:     r.MostLate,
 		}
 	}
 	return all, nil
@@ -247,8 +259,9 @@ func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, erro
 // groupFailures groups rows by error pattern. The rows must be ordered newest first.
 func groupFailures(rows []store.FailureRow) Failures {
 	type key struct {
-		status        int16
-		channel, kind string
+		status  int16
+		channel string
+		kind    string
 	}
 	places := map[key]int{}
 	out := Failures{LookedAt: len(rows)}
@@ -259,7 +272,11 @@ func groupFailures(rows []store.FailureRow) Failures {
 		if !known {
 			place = len(out.Kinds)
 			places[k] = place
-			out.Kinds = append(out.Kinds, FailureKind{Status: statuses[r.Status], Channel: Channel(r.Channel), Error: k.kind})
+			out.Kinds = append(out.Kinds, FailureKind{
+				Status:  statuses[r.Status],
+				Channel: Channel(r.Channel),
+				Error:   k.kind,
+			})
 		}
 		kind := &out.Kinds[place]
 		kind.Count++

@@ -74,9 +74,18 @@ func (r SuppressionReason) check() error {
 
 func suppressionFromRow(e *store.Suppression) Suppression {
 	return Suppression{
-		ID: e.ID, Tenant: e.Tenant, AllTenants: e.AllTenants, Channel: Channel(e.Channel), Address: e.Address, Category: e.Category,
-		Reason: SuppressionReason(e.Reason), Provider: e.Provider, Code: e.Code, JobID: e.JobID,
-		CreatedAt: utc(e.CreatedAt), ExpiresAt: utc(e.ExpiresAt),
+		ID:         e.ID,
+		Tenant:     e.Tenant,
+		AllTenants: e.AllTenants,
+		Channel:    Channel(e.Channel),
+		Address:    e.Address,
+		Category:   e.Category,
+		Reason:     SuppressionReason(e.Reason),
+		Provider:   e.Provider,
+		Code:       e.Code,
+		JobID:      e.JobID,
+		CreatedAt:  utc(e.CreatedAt),
+		ExpiresAt:  utc(e.ExpiresAt),
 	}
 }
 
@@ -123,7 +132,9 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 		err = invalid("ExpiresAt", "must be in the future")
 	}
 	return perform(ctx, ss.c, tx, action[Suppression]{
-		name: "add suppression", op: op, check: err,
+		name:  "add suppression",
+		op:    op,
+		check: err,
 		run: func(q store.Querier) (Suppression, error) {
 			secret, err := ss.c.store.Secret(ctx, q)
 			if err != nil {
@@ -288,8 +299,15 @@ func (ss Suppressions) addAll(
 // entry validates s and returns its stored form.
 func (ss Suppressions) entry(s *Suppression) (store.Suppression, error) {
 	e := store.Suppression{
-		AllTenants: s.AllTenants, Channel: string(s.Channel), Category: s.Category, Reason: string(cmp.Or(s.Reason, SuppressionManual)),
-		Provider: s.Provider, Code: s.Code, JobID: s.JobID, CreatedAt: s.CreatedAt, ExpiresAt: s.ExpiresAt,
+		AllTenants: s.AllTenants,
+		Channel:    string(s.Channel),
+		Category:   s.Category,
+		Reason:     string(cmp.Or(s.Reason, SuppressionManual)),
+		Provider:   s.Provider,
+		Code:       s.Code,
+		JobID:      s.JobID,
+		CreatedAt:  s.CreatedAt,
+		ExpiresAt:  s.ExpiresAt,
 	}
 	tenant, err := ss.c.narrow(s.Tenant)
 	err = cmp.Or(err, checkChannel("Channel", s.Channel), checkOptionalName("Category", s.Category), s.Reason.check(),
@@ -367,7 +385,13 @@ type SuppressionFilter struct {
 func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, error) {
 	tenant, err := ss.c.narrow(f.Tenant)
 	found := store.SuppressionFilter{
-		ID: f.ID, Tenant: tenant, Channel: string(f.Channel), Category: f.Category, Reason: string(f.Reason), Since: f.Since, Until: f.Until,
+		ID:       f.ID,
+		Tenant:   tenant,
+		Channel:  string(f.Channel),
+		Category: f.Category,
+		Reason:   string(f.Reason),
+		Since:    f.Since,
+		Until:    f.Until,
 	}
 	err = cmp.Or(ss.c.broken, err, checkOptionalName("Channel", found.Channel), checkOptionalName("Category", f.Category), f.Reason.check(),
 		checkTime("Since", f.Since), checkTime("Until", f.Until))
@@ -446,7 +470,9 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 	}
 	var optOuts int
 	removed, err := perform(ctx, ss.c, tx, action[int]{
-		name: "remove suppressions", op: op, check: err,
+		name:  "remove suppressions",
+		op:    op,
+		check: err,
 		run: func(q store.Querier) (int, error) {
 			optOuts = 0 // the transaction may be retried
 			removal := store.Removal{SuppressionFilter: filter, Event: ss.c.cfg.ReportEvents, OptOuts: &optOuts}
@@ -503,7 +529,8 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscription, error) {
 	e, err := ss.optOut(ctx, token)
 	return perform(ctx, ss.c, ownTx, action[Subscription]{
-		name: "unsubscribe", check: err,
+		name:  "unsubscribe",
+		check: err,
 		run: func(q store.Querier) (Subscription, error) {
 			recipient, err := ss.c.store.LockRecipient(ctx, q, e.JobID)
 			if err != nil {
@@ -544,7 +571,8 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 		err = databaseError("resubscribe", err)
 	}
 	return perform(ctx, ss.c, ownTx, action[Subscription]{
-		name: "resubscribe", check: err,
+		name:  "resubscribe",
+		check: err,
 		run: func(q store.Querier) (Subscription, error) {
 			kept, err := ss.userOptedOut(ctx, q, &e, stored)
 			if err != nil {
@@ -588,14 +616,26 @@ func (ss Suppressions) optOut(ctx context.Context, token string) (store.Suppress
 		return store.Suppression{}, ErrNotFound
 	}
 	return store.Suppression{
-		Hash: t.AddressHash, Tenant: t.Tenant, Channel: t.Channel, Category: t.Category, Reason: store.SuppressUnsubscribe,
-		JobID: t.JobID, JobCategory: t.Category, Automatic: true,
+		Hash:        t.AddressHash,
+		Tenant:      t.Tenant,
+		Channel:     t.Channel,
+		Category:    t.Category,
+		Reason:      store.SuppressUnsubscribe,
+		JobID:       t.JobID,
+		JobCategory: t.Category,
+		Automatic:   true,
 	}, nil
 }
 
 // optOutsLike selects e, and the entries that differ from it only in the case of their category.
 func optOutsLike(e *store.Suppression) store.SuppressionFilter {
-	return store.SuppressionFilter{Hash: &e.Hash, Tenant: &e.Tenant, Channel: e.Channel, Category: e.Category, Reason: e.Reason}
+	return store.SuppressionFilter{
+		Hash:     &e.Hash,
+		Tenant:   &e.Tenant,
+		Channel:  e.Channel,
+		Category: e.Category,
+		Reason:   e.Reason,
+	}
 }
 
 func subscriptionOf(e *store.Suppression, unsubscribed bool) Subscription {

@@ -99,7 +99,8 @@ type Caps struct {
 // Quota limits the notifications sent on one channel per UTC day and calendar month. Zero means no limit, and the maximum
 // is 1,000,000,000,000.
 type Quota struct {
-	Daily, Monthly int64
+	Daily   int64
+	Monthly int64
 	// Reserve keeps that many notifications of each period for PriorityHigh jobs: any other job waits once no more than that
 	// is left. It requires Daily or Monthly, and must be less than each of them that is set.
 	Reserve int64
@@ -190,10 +191,17 @@ func (l *TenantLimits) removeReserves(old store.TenantLimits) {
 // replacing returns the row to store in place of a locked row.
 func (l *TenantLimits) replacing(old store.TenantLimits) store.TenantLimits {
 	row := store.TenantLimits{
-		Tenant: old.Tenant, Rate: l.RatePerSecond, Backlog: l.Backlog, BacklogReserve: l.BacklogReserve, Horizon: l.Horizon, Weight: l.Weight,
-		Quotas: make(map[string]store.Quota, len(l.Quotas)),
+		Tenant:         old.Tenant,
+		Rate:           l.RatePerSecond,
+		Backlog:        l.Backlog,
+		BacklogReserve: l.BacklogReserve,
+		Horizon:        l.Horizon,
+		Weight:         l.Weight,
+		Quotas:         make(map[string]store.Quota, len(l.Quotas)),
 		LimitOptions: store.LimitOptions{
-			Caps: store.Caps(l.Caps), CountCopies: l.CountCopies, Exempt: slices.Compact(slices.Sorted(slices.Values(l.Exempt))),
+			Caps:        store.Caps(l.Caps),
+			CountCopies: l.CountCopies,
+			Exempt:      slices.Compact(slices.Sorted(slices.Values(l.Exempt))),
 		},
 	}
 	for channel, q := range l.Quotas {
@@ -211,13 +219,26 @@ func (l *TenantLimits) replacing(old store.TenantLimits) store.TenantLimits {
 func storedLimits(row store.TenantLimits, defaults *store.TenantLimits) StoredLimits {
 	effective := limitsFromRow(row.Inherit(defaults))
 	effective.Exempt = nil
-	return StoredLimits{TenantLimits: limitsFromRow(row), Effective: effective, Tenant: row.Tenant, PausedAt: utc(row.PausedAt), UpdatedAt: utc(row.UpdatedAt)}
+	return StoredLimits{
+		TenantLimits: limitsFromRow(row),
+		Effective:    effective,
+		Tenant:       row.Tenant,
+		PausedAt:     utc(row.PausedAt),
+		UpdatedAt:    utc(row.UpdatedAt),
+	}
 }
 
 func limitsFromRow(row store.TenantLimits) TenantLimits {
 	l := TenantLimits{
-		RatePerSecond: row.Rate, Backlog: row.Backlog, BacklogReserve: row.BacklogReserve, Horizon: row.Horizon, Weight: row.Weight,
-		Paused: row.Paused(), CountCopies: row.CountCopies, Caps: Caps(row.Caps), Exempt: slices.Clone(row.Exempt),
+		RatePerSecond:  row.Rate,
+		Backlog:        row.Backlog,
+		BacklogReserve: row.BacklogReserve,
+		Horizon:        row.Horizon,
+		Weight:         row.Weight,
+		Paused:         row.Paused(),
+		CountCopies:    row.CountCopies,
+		Caps:           Caps(row.Caps),
+		Exempt:         slices.Clone(row.Exempt),
 	}
 	if len(row.Quotas) > 0 {
 		l.Quotas = make(map[Channel]Quota, len(row.Quotas))
@@ -282,7 +303,9 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 		err = invalid("change", "must not be nil")
 	}
 	return perform(ctx, c, ownTx, action[StoredLimits]{
-		name: "change limits", op: op, check: err,
+		name:  "change limits",
+		op:    op,
+		check: err,
 		run: func(q store.Querier) (StoredLimits, error) {
 			old, err := c.store.LockTenantLimits(ctx, q, tenant)
 			if err != nil {
@@ -451,7 +474,9 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 	target := diagnose.Target{Channels: []string{name}, Covering: true, Budget: name}
 	var removed []string
 	_, err := perform(ctx, c, ownTx, action[none]{
-		name: "change budget", op: op, wakes: c.wakers,
+		name:  "change budget",
+		op:    op,
+		wakes: c.wakers,
 		check: cmp.Or(c.checkWhole("a budget covers all tenants"), checkChannel("Channel", channel), check),
 		run: func(q store.Querier) (none, error) {
 			old, err := c.store.LockTenantLimits(ctx, q, store.AllTenants)
@@ -532,7 +557,12 @@ func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err 
 	}
 	rows, page.Next = cutPage(rows, limit, usageCursor, func(r *store.DailyUsage) store.DailyUsage { return *r })
 	for _, r := range rows {
-		page.Items = append(page.Items, DailyUsage{Day: r.Day.Start(), Tenant: r.Tenant, Channel: Channel(r.Channel), Sent: r.Sent})
+		page.Items = append(page.Items, DailyUsage{
+			Day:     r.Day.Start(),
+			Tenant:  r.Tenant,
+			Channel: Channel(r.Channel),
+			Sent:    r.Sent,
+		})
 	}
 	return page, nil
 }
@@ -541,7 +571,11 @@ func (p UsageParams) filter() (store.UsageFilter, error) {
 	if p.To.IsZero() {
 		p.To = time.Date(maxUsageYear, 12, 31, 0, 0, 0, 0, time.UTC)
 	}
-	f := store.UsageFilter{Channel: string(p.Channel), After: store.DailyUsage{Day: store.DayOf(p.From)}, Last: store.DayOf(p.To)}
+	f := store.UsageFilter{
+		Channel: string(p.Channel),
+		After:   store.DailyUsage{Day: store.DayOf(p.From)},
+		Last:    store.DayOf(p.To),
+	}
 	after, err := usageCursor.decode(p.Cursor)
 	switch {
 	case p.Limit < 0 || p.Limit > maxUsagePage:

@@ -46,10 +46,21 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	}
 	n.SendAt, n.ExpiresAt = wholeMicros(n.SendAt), wholeMicros(n.ExpiresAt)
 	job := store.NewJob{
-		Tenant: n.Tenant, Key: n.IdempotencyKey, Recipient: n.Recipient, Channel: string(n.Channel),
-		Payload: n.Payload, Priority: int16(n.Priority), MaxAttempts: int16(n.MaxAttempts),
-		Park: n.OnAmbiguous == AmbiguousPark, SendAt: n.SendAt, Delay: n.Delay, ExpiresAt: n.ExpiresAt,
-		AttemptsLeftOut: attemptsLeftOut, ParkLeftOut: parkLeftOut, Options: options, Replace: n.Replace,
+		Tenant:          n.Tenant,
+		Key:             n.IdempotencyKey,
+		Recipient:       n.Recipient,
+		Channel:         string(n.Channel),
+		Payload:         n.Payload,
+		Priority:        int16(n.Priority),
+		MaxAttempts:     int16(n.MaxAttempts),
+		Park:            n.OnAmbiguous == AmbiguousPark,
+		SendAt:          n.SendAt,
+		Delay:           n.Delay,
+		ExpiresAt:       n.ExpiresAt,
+		AttemptsLeftOut: attemptsLeftOut,
+		ParkLeftOut:     parkLeftOut,
+		Options:         options,
+		Replace:         n.Replace,
 	}
 	if broken != "" {
 		return job, invalid("Recipient", broken)
@@ -194,8 +205,12 @@ const maxGroupBytes = 255
 // options validates and returns the fields that the pre-send checks act on.
 func (n *Notification) options() (store.Options, error) {
 	o := store.Options{
-		Group: n.Group, Category: n.Category, TimeZone: n.TimeZone, Sensitive: n.Sensitive,
-		User: n.User, Templated: content.IsTemplate(n.Payload),
+		Group:     n.Group,
+		Category:  n.Category,
+		TimeZone:  n.TimeZone,
+		Sensitive: n.Sensitive,
+		User:      n.User,
+		Templated: content.IsTemplate(n.Payload),
 	}
 	if err := checkOptionalUser(n.User); err != nil {
 		return o, err

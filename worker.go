@@ -88,7 +88,13 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Worker{cfg: cfg, pool: pool, store: newStore(cfg.Schema), log: cfg.Logger.With("workerId", cfg.ID), retry: cfg.decide}
+	w := &Worker{
+		cfg:   cfg,
+		pool:  pool,
+		store: newStore(cfg.Schema),
+		log:   cfg.Logger.With("workerId", cfg.ID),
+		retry: cfg.decide,
+	}
 	if wrap := testmode.Get(&cfg).Retry; wrap != nil {
 		w.retry = wrap(w.retry)
 	}
@@ -301,8 +307,13 @@ func (w *Worker) requestEvents(cfg *engine.Config, notifyRelays func()) *mainten
 		}
 	}
 	return &maintenance.RequestEvents{
-		Store: w.store, Pool: cfg.Pool, Logger: w.log, Every: w.cfg.PollInterval, Wake: wake,
-		Outbox: w.cfg.usesOutbox(), Written: func() { w.eventsWritten(notifyRelays) },
+		Store:   w.store,
+		Pool:    cfg.Pool,
+		Logger:  w.log,
+		Every:   w.cfg.PollInterval,
+		Wake:    wake,
+		Outbox:  w.cfg.usesOutbox(),
+		Written: func() { w.eventsWritten(notifyRelays) },
 	}
 }
 
@@ -343,8 +354,14 @@ func (w *Worker) backgroundCall(ctx context.Context, call func(ctx context.Conte
 // newEntry returns the worker's row in the worker list.
 func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 	return heartbeat.New(heartbeat.Config{
-		Store: w.store, Pool: cfg.Pool, Logger: w.log, Call: w.backgroundCall, Name: w.cfg.ID, Version: buildinfo.Version(),
-		Channels: channelNames(cfg.Channels), Hooks: cfg.Hooks(),
+		Store:        w.store,
+		Pool:         cfg.Pool,
+		Logger:       w.log,
+		Call:         w.backgroundCall,
+		Name:         w.cfg.ID,
+		Version:      buildinfo.Version(),
+		Channels:     channelNames(cfg.Channels),
+		Hooks:        cfg.Hooks(),
 		Settings:     append(w.settings(), w.allowed.Settings(channelNames(cfg.Channels))...),
 		OpenCircuits: func() []store.OpenCircuit { return w.engine.Load().Outages() },
 		Claimed:      func() int64 { return w.engine.Load().Counts().Claimed },
@@ -374,7 +391,11 @@ func (w *Worker) settings() []registration.Setting {
 // newRollup returns the writer of the per-minute outcome counts.
 func (w *Worker) newRollup(own *pgxpool.Pool, entry *heartbeat.Entry) *rollup.Writer {
 	return rollup.New(rollup.Config{
-		Store: w.store, Pool: own, Logger: w.log, Call: w.backgroundCall, Worker: entry.ID(),
+		Store:   w.store,
+		Pool:    own,
+		Logger:  w.log,
+		Call:    w.backgroundCall,
+		Worker:  entry.ID(),
 		Tallies: func() []store.Tally { return w.engine.Load().TakeDeliveryStats() },
 	})
 }
@@ -400,8 +421,13 @@ func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, notify func(ctx 
 		wake[store.KindEvents] = w.wakeRelays
 	}
 	l, wait := dbpool.Listen(ctx, own, listen.Config{
-		Store: w.store, Logger: w.log, Send: notify, Wake: wake, Settled: entry.Hold, Ping: entry.Ping,
-		Times: testmode.Get(&w.cfg).Listener,
+		Store:   w.store,
+		Logger:  w.log,
+		Send:    notify,
+		Wake:    wake,
+		Settled: entry.Hold,
+		Ping:    entry.Ping,
+		Times:   testmode.Get(&w.cfg).Listener,
 	})
 	w.listener.Store(l)
 	return wait
@@ -411,17 +437,38 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 	test := testmode.Get(&w.cfg)
 	cooldown := cmp.Or(test.Cooldown, breaker.DefaultCooldown.First)
 	cfg := engine.Config{
-		Store: w.store, Pool: own, Connections: dbpool.Taken(own, !w.cfg.PollOnly), Logger: w.cfg.Logger, ID: w.cfg.ID,
-		Concurrency: w.cfg.Concurrency, BatchSize: w.cfg.BatchSize, MaxBatchSize: w.cfg.batchMost, LowShare: w.cfg.LowPriorityShare,
-		PollInterval: w.cfg.PollInterval, Lease: w.cfg.Lease, RecoveryInterval: w.cfg.RecoveryInterval,
-		ShutdownTimeout: w.cfg.ShutdownTimeout, Retention: w.cfg.Retention, EventRetention: w.cfg.EventRetention,
-		AuditRetention:  w.cfg.AuditRetention,
-		ParkedRetention: w.cfg.ParkedRetention,
-		Events:          w.cfg.RecordEvents, Deliver: w.deliver, DeliverBatch: w.deliverBatch, Decide: w.retry, Limits: newLimits(w.cfg.RateLimits),
-		HighSlot: !w.cfg.DisableHighPrioritySlot, KeepPrefetched: test.KeepPrefetched, QuickHook: test.QuickHook,
-		CancelCause: ErrLeaseLost, Clean: cleanError, Random: rand.Float64,
-		Cooldown: breaker.Cooldown{First: cooldown, Max: max(breaker.DefaultCooldown.Max, cooldown)},
-		Clock:    w.cfg.clock, DisableBreaker: test.DisableBreaker, RecoveryGrace: test.RecoveryGrace,
+		Store:            w.store,
+		Pool:             own,
+		Connections:      dbpool.Taken(own, !w.cfg.PollOnly),
+		Logger:           w.cfg.Logger,
+		ID:               w.cfg.ID,
+		Concurrency:      w.cfg.Concurrency,
+		BatchSize:        w.cfg.BatchSize,
+		MaxBatchSize:     w.cfg.batchMost,
+		LowShare:         w.cfg.LowPriorityShare,
+		PollInterval:     w.cfg.PollInterval,
+		Lease:            w.cfg.Lease,
+		RecoveryInterval: w.cfg.RecoveryInterval,
+		ShutdownTimeout:  w.cfg.ShutdownTimeout,
+		Retention:        w.cfg.Retention,
+		EventRetention:   w.cfg.EventRetention,
+		AuditRetention:   w.cfg.AuditRetention,
+		ParkedRetention:  w.cfg.ParkedRetention,
+		Events:           w.cfg.RecordEvents,
+		Deliver:          w.deliver,
+		DeliverBatch:     w.deliverBatch,
+		Decide:           w.retry,
+		Limits:           newLimits(w.cfg.RateLimits),
+		HighSlot:         !w.cfg.DisableHighPrioritySlot,
+		KeepPrefetched:   test.KeepPrefetched,
+		QuickHook:        test.QuickHook,
+		CancelCause:      ErrLeaseLost,
+		Clean:            cleanError,
+		Random:           rand.Float64,
+		Cooldown:         breaker.Cooldown{First: cooldown, Max: max(breaker.DefaultCooldown.Max, cooldown)},
+		Clock:            w.cfg.clock,
+		DisableBreaker:   test.DisableBreaker,
+		RecoveryGrace:    test.RecoveryGrace,
 	}
 	cfg.Evidence = w.reportCheck(own).Evidence
 	if w.cfg.Archive != nil {
@@ -434,8 +481,12 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 	}
 	w.splitter = digest.NewSplitter(w.store, cfg.Pool, func() { w.engine.Load().Wake() })
 	w.hooks = &resolve.Check{
-		Store: w.store, Pool: own, Logger: w.log, Hook: w.resolve, StartedAt: time.Now(),
-		Timeout: min(resolve.MaxTimeout, w.cfg.Lease/2), // leases are not renewed meanwhile
+		Store:     w.store,
+		Pool:      own,
+		Logger:    w.log,
+		Hook:      w.resolve,
+		StartedAt: time.Now(),
+		Timeout:   min(resolve.MaxTimeout, w.cfg.Lease/2), // leases are not renewed meanwhile
 	}
 	if w.cfg.resolves() {
 		cfg.Resolve = w.hooks.Resolve
@@ -470,13 +521,16 @@ func awaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *s
 
 // WorkerStats holds a worker's counters since it started, and its current state.
 type WorkerStats struct {
-	Claimed, Sent, Retried int64
-	Failed, DeadLettered   int64
-	Released               int64 // returned to the queue without using an attempt, after an error or at shutdown
-	Deferred               int64 // postponed by a rate limit
-	Suppressed             int64 // cancelled because the recipient is on the suppression list
-	LeaseLost              int64 // results discarded because the lease was lost
-	Recovered              int64 // expired claims that this worker recovered
+	Claimed      int64
+	Sent         int64
+	Retried      int64
+	Failed       int64
+	DeadLettered int64
+	Released     int64 // returned to the queue without using an attempt, after an error or at shutdown
+	Deferred     int64 // postponed by a rate limit
+	Suppressed   int64 // cancelled because the recipient is on the suppression list
+	LeaseLost    int64 // results discarded because the lease was lost
+	Recovered    int64 // expired claims that this worker recovered
 	// IsolatedFailures is the part of Failed and DeadLettered that shows no incident. It counts expiries in quiet hours or before a
 	// fallback's turn. It also counts repeated failures of a user's chat webhooks, while fewer than five users had any in 15 minutes.
 	IsolatedFailures int64
@@ -502,7 +556,10 @@ type WorkerStats struct {
 // DeliveryCounts counts the outcomes of one channel's provider calls. It excludes jobs that ended without a call, such
 // as expired ones.
 type DeliveryCounts struct {
-	Sent, Retried, Failed, DeadLettered int64
+	Sent         int64
+	Retried      int64
+	Failed       int64
+	DeadLettered int64
 	// LateSeconds is the sum of the delays between each job's due time and the start of its call.
 	LateSeconds float64
 }

@@ -142,7 +142,9 @@ type activityPage struct {
 
 // isLaterPage reports whether a request continues a list after its first results. The script sets "first" while it follows
 // empty pages.
-func isLaterPage(values url.Values) bool { return values.Get("cursor") != "" && !values.Has("first") }
+func isLaterPage(values url.Values) bool {
+	return values.Get("cursor") != "" && !values.Has("first")
+}
 
 // activity serves the list of jobs, newest first.
 func (s *site) activity(req *request) error {
@@ -161,7 +163,11 @@ func (s *site) activity(req *request) error {
 		}
 	}
 	page := activityPage{
-		filter: f, Jobs: req.rowsOf(found.Value.Jobs), Next: found.Value.Next, Paged: isLaterPage(req.r.URL.Query()), At: found.At,
+		filter:    f,
+		Jobs:      req.rowsOf(found.Value.Jobs),
+		Next:      found.Value.Next,
+		Paged:     isLaterPage(req.r.URL.Query()),
+		At:        found.At,
 		ScannedTo: found.Value.ScannedTo,
 	}
 	req.render(f.status(), "activity", "Activity", page)

@@ -16,30 +16,56 @@ import (
 
 // actionLabels has a label for each known action of the audit log. counts is what the entry's Affected counts, if anything.
 var actionLabels = map[string]struct{ text, counts string }{
-	"cancel": {text: "Job cancelled"}, "redrive": {text: "Job redriven"}, "send_now": {text: "Job made due"},
-	"cancel_many": {"Jobs cancelled in bulk", "job"}, "redrive_many": {"Jobs redriven in bulk", "job"},
-	"cancel_items": {"Scheduled inbox items cancelled", "item"},
-	"reveal":       {text: "Personal data revealed"}, "erase": {"Recipient erased", "job"},
-	"reveal_user": {text: "User revealed"}, "export_user": {text: "User exported"},
-	"pause": {text: "Channel paused"}, "resume": {text: "Channel resumed"},
-	"set_budget": {"Daily budget set", "job"}, "delete_budget": {text: "Daily budget deleted"},
-	"pause_group": {text: "Group paused"}, "resume_group": {text: "Group resumed"}, "cancel_group": {text: "Group cancelled"},
-	"pause_group_in_all_tenants": {"Group paused everywhere", "tenant"}, "resume_group_in_all_tenants": {"Group resumed everywhere", "tenant"},
+	"cancel":                      {text: "Job cancelled"},
+	"redrive":                     {text: "Job redriven"},
+	"send_now":                    {text: "Job made due"},
+	"cancel_many":                 {"Jobs cancelled in bulk", "job"},
+	"redrive_many":                {"Jobs redriven in bulk", "job"},
+	"cancel_items":                {"Scheduled inbox items cancelled", "item"},
+	"reveal":                      {text: "Personal data revealed"},
+	"erase":                       {"Recipient erased", "job"},
+	"reveal_user":                 {text: "User revealed"},
+	"export_user":                 {text: "User exported"},
+	"pause":                       {text: "Channel paused"},
+	"resume":                      {text: "Channel resumed"},
+	"set_budget":                  {"Daily budget set", "job"},
+	"delete_budget":               {text: "Daily budget deleted"},
+	"pause_group":                 {text: "Group paused"},
+	"resume_group":                {text: "Group resumed"},
+	"cancel_group":                {text: "Group cancelled"},
+	"pause_group_in_all_tenants":  {"Group paused everywhere", "tenant"},
+	"resume_group_in_all_tenants": {"Group resumed everywhere", "tenant"},
 	"cancel_group_in_all_tenants": {"Group cancelled everywhere", "tenant"},
-	"create_key":                  {text: "API key created"}, "rotate_key": {text: "API key rotated"}, "revoke_key": {text: "API key revoked"},
-	"set_senders": {text: "Allowed senders set"}, "delete_senders": {text: "Allowed senders deleted"},
-	"set_category": {text: "Category set"}, "delete_category": {text: "Category deleted"}, "retract": {"Notices retracted", "notice"},
-	"set_policy": {text: "Policy set"}, "delete_policy": {text: "Policy deleted"},
-	"set_limits": {text: "Limits changed"}, "pause_tenant": {text: "Tenant paused"}, "resume_tenant": {text: "Tenant resumed"},
-	"replay": {text: "History replayed after a restore"},
+	"create_key":                  {text: "API key created"},
+	"rotate_key":                  {text: "API key rotated"},
+	"revoke_key":                  {text: "API key revoked"},
+	"set_senders":                 {text: "Allowed senders set"},
+	"delete_senders":              {text: "Allowed senders deleted"},
+	"set_category":                {text: "Category set"},
+	"delete_category":             {text: "Category deleted"},
+	"retract":                     {"Notices retracted", "notice"},
+	"set_policy":                  {text: "Policy set"},
+	"delete_policy":               {text: "Policy deleted"},
+	"set_limits":                  {text: "Limits changed"},
+	"pause_tenant":                {text: "Tenant paused"},
+	"resume_tenant":               {text: "Tenant resumed"},
+	"replay":                      {text: "History replayed after a restore"},
 
-	"purge_tenant": {text: "Tenant purge started"}, "finish_purge": {text: "Tenant purge finished"},
-	"add_suppressions": {"Suppressions added", "suppression"}, "remove_suppressions": {"Suppressions removed", "suppression"},
-	"redrive_event": {text: "Event redriven"}, "redrive_events": {"Events redriven in bulk", "event"},
-	"enable_endpoint": {text: "Operator endpoint enabled"},
-	"create_webhook":  {text: "Webhook created"}, "update_webhook": {text: "Webhook updated"}, "delete_webhook": {text: "Webhook deleted"},
-	"enable_webhook": {text: "Webhook enabled"}, "disable_webhook": {text: "Webhook disabled"}, "test_webhook": {text: "Webhook tested"},
-	"replay_webhook": {text: "Webhook resent"}, "rotate_webhook_secret": {text: "Webhook secret rotated"},
+	"purge_tenant":          {text: "Tenant purge started"},
+	"finish_purge":          {text: "Tenant purge finished"},
+	"add_suppressions":      {"Suppressions added", "suppression"},
+	"remove_suppressions":   {"Suppressions removed", "suppression"},
+	"redrive_event":         {text: "Event redriven"},
+	"redrive_events":        {"Events redriven in bulk", "event"},
+	"enable_endpoint":       {text: "Operator endpoint enabled"},
+	"create_webhook":        {text: "Webhook created"},
+	"update_webhook":        {text: "Webhook updated"},
+	"delete_webhook":        {text: "Webhook deleted"},
+	"enable_webhook":        {text: "Webhook enabled"},
+	"disable_webhook":       {text: "Webhook disabled"},
+	"test_webhook":          {text: "Webhook tested"},
+	"replay_webhook":        {text: "Webhook resent"},
+	"rotate_webhook_secret": {text: "Webhook secret rotated"},
 }
 
 // actionLabel writes an action of a later release as words.
@@ -105,7 +131,11 @@ func (p auditPage) Short() bool { return p.Next != "" && len(p.Entries) < perPag
 // audit serves the audit log, newest first.
 func (s *site) audit(req *request) error {
 	query := req.r.URL.Query()
-	page := auditPage{filter: &filter{formData: formData{url.Values{}, map[string]string{}}}, Next: query.Get("cursor"), Paged: isLaterPage(query)}
+	page := auditPage{
+		filter: &filter{formData: formData{url.Values{}, map[string]string{}}},
+		Next:   query.Get("cursor"),
+		Paged:  isLaterPage(query),
+	}
 	for _, name := range []string{"tenant", "action", "actor"} {
 		if value := query.Get(name); value != "" {
 			page.Set(name, value)
@@ -129,7 +159,11 @@ func (s *site) audit(req *request) error {
 func (p *auditPage) load(req *request) error {
 	for started := time.Now(); ; {
 		found, next, err := req.client.AuditLog(req.ctx(), notifyq.AuditParams{
-			Tenant: p.Get("tenant"), Action: p.Get("action"), Actor: p.Get("actor"), Limit: perPage - len(p.Entries), Cursor: p.Next,
+			Tenant: p.Get("tenant"),
+			Action: p.Get("action"),
+			Actor:  p.Get("actor"),
+			Limit:  perPage - len(p.Entries),
+			Cursor: p.Next,
 		})
 		for i := range found {
 			p.Entries = append(p.Entries, auditRow{found[i]})

@@ -81,8 +81,15 @@ type channelsPage struct {
 // Describe summarizes a hold in one sentence.
 func (channelsPage) Describe(h notifyq.Hold) string {
 	return holdtext.Hold{
-		Channel: string(h.Channel), Scope: string(h.Scope), Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: h.Destination,
-		CircuitOpen: h.CircuitOpen, Cause: h.Cause, Provider: h.Provider, FailedOver: h.FailedOver,
+		Channel:     string(h.Channel),
+		Scope:       string(h.Scope),
+		Tenant:      h.Tenant,
+		AllTenants:  h.AllTenants,
+		Destination: h.Destination,
+		CircuitOpen: h.CircuitOpen,
+		Cause:       h.Cause,
+		Provider:    h.Provider,
+		FailedOver:  h.FailedOver,
 	}.Summary() + "."
 }
 

@@ -10,11 +10,12 @@ import (
 
 // chart is a stacked bar chart. Its coordinates are percentages, so it fits any width without scaling its text.
 type chart struct {
-	Title        string
-	Legend       []legendItem // in stacking order
-	XAxis, YAxis []tick
-	Bars         []bar
-	BarWidth     percent
+	Title    string
+	Legend   []legendItem // in stacking order
+	XAxis    []tick
+	YAxis    []tick
+	Bars     []bar
+	BarWidth percent
 }
 
 type legendItem struct{ Class, Text string }
@@ -33,8 +34,9 @@ type bar struct {
 }
 
 type segment struct {
-	Class     string
-	Y, Height percent
+	Class  string
+	Y      percent
+	Height percent
 }
 
 // percent is a fraction of the chart's width or height.
@@ -110,7 +112,11 @@ func (c *chart) plot(s *timeSeries, top float64, legend func(tally) []legendItem
 	for i, t := range s.steps {
 		at, x := s.at(i), slot*percent(i)
 		if at.Truncate(s.period.tick).Equal(at) && x < lastTick {
-			c.XAxis = append(c.XAxis, tick{At: x + c.BarWidth/2, Text: at.Format(s.period.layout), Minor: len(c.XAxis)%2 == 1})
+			c.XAxis = append(c.XAxis, tick{
+				At:    x + c.BarWidth/2,
+				Text:  at.Format(s.period.layout),
+				Minor: len(c.XAxis)%2 == 1,
+			})
 		}
 		if t.Attempts() == 0 {
 			continue
@@ -142,8 +148,10 @@ func shortNumber(n float64) string {
 
 // sparkline holds SVG paths in a box that is Width wide and 20 high. Each path is drawn over the previous one.
 type sparkline struct {
-	Width                 int
-	Failed, Retried, Sent string
+	Width   int
+	Failed  string
+	Retried string
+	Sent    string
 }
 
 // Sparkline returns a miniature of AttemptsChart.

@@ -83,7 +83,13 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 		o.Logger = slog.Default()
 	}
 	o.Logger = guard.Logger(o.Logger)
-	s := &site{client: client, options: o, pages: parsePages(), mux: http.NewServeMux(), shared: newShared(client, o.Logger)}
+	s := &site{
+		client:  client,
+		options: o,
+		pages:   parsePages(),
+		mux:     http.NewServeMux(),
+		shared:  newShared(client, o.Logger),
+	}
 	for _, origin := range o.Origins {
 		if err := s.cross.AddTrustedOrigin(origin); err != nil {
 			o.Logger.Error("console.origin_unusable", "error", err)
@@ -107,7 +113,8 @@ type site struct {
 	cross   http.CrossOriginProtection
 	shared  *shared // use request.cache to read it
 
-	warnedOfView, warnedOfReveal atomic.Bool
+	warnedOfView   atomic.Bool
+	warnedOfReveal atomic.Bool
 }
 
 // routes maps patterns to handlers. GET requests never change anything.

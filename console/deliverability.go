@@ -41,8 +41,15 @@ func (s *site) deliverability(req *request) error {
 		var err error
 		page.Counts, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.DeliverabilityPage, error) {
 			return req.client.Deliverability(ctx, notifyq.DeliverabilityParams{
-				Tenant: p.Tenant, Channel: p.Channel, Group: p.Group, Category: p.Category, Since: p.Since, Until: p.Until,
-				ByGroup: page.By == "group", ByCategory: page.By == "category", Cursor: p.Cursor,
+				Tenant:     p.Tenant,
+				Channel:    p.Channel,
+				Group:      p.Group,
+				Category:   p.Category,
+				Since:      p.Since,
+				Until:      p.Until,
+				ByGroup:    page.By == "group",
+				ByCategory: page.By == "category",
+				Cursor:     p.Cursor,
 			})
 		})
 		if err := page.recordInvalid(err); err != nil {

@@ -98,7 +98,12 @@ func (s *site) enableEndpoint(req *request) error {
 	if err != nil {
 		return err
 	}
-	p := notifyq.EnableParams{Name: endpointName(req), Limit: maxEnabled, PerSecond: f.rate(), Operation: f.operation(req)}
+	p := notifyq.EnableParams{
+		Name:      endpointName(req),
+		Limit:     maxEnabled,
+		PerSecond: f.rate(),
+		Operation: f.operation(req),
+	}
 	if len(f.Errors) == 0 {
 		back, err := req.client.EnableEndpoint(req.ctx(), p)
 		if err == nil {

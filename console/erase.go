@@ -15,11 +15,12 @@ var errErased = &pageError{http.StatusConflict, "This job is already erased", "T
 // erasePage is the form, the preview or the result of an erasure.
 type erasePage struct {
 	formData
-	Who, Scope string
-	Result     *notifyq.Erased // nil until the recipient is known
-	Done       bool
-	Users      []userRow // who have the address, and remain
-	tenant     *string
+	Who    string
+	Scope  string
+	Result *notifyq.Erased // nil until the recipient is known
+	Done   bool
+	Users  []userRow // who have the address, and remain
+	tenant *string
 }
 
 func (s *site) eraseForm(req *request) error {
@@ -61,7 +62,12 @@ func (s *site) eraseJobRecipient(req *request) error {
 	if !job.ErasedAt.IsZero() {
 		return errErased
 	}
-	page := erasePage{formData: f, Who: maskedRecipient(job.Recipient), Scope: tenantScope(job.Tenant), tenant: &job.Tenant}
+	page := erasePage{
+		formData: f,
+		Who:      maskedRecipient(job.Recipient),
+		Scope:    tenantScope(job.Tenant),
+		tenant:   &job.Tenant,
+	}
 	client := s.client.ForTenant(job.Tenant)
 	if job.Tenant == "" && req.viewer.Tenant == nil && req.holdsAllJobs(client, job.Recipient) {
 		client = s.client // also scrubs the reasons for pauses and other global operations

@@ -10,8 +10,9 @@ import (
 
 // pageError is an error with a status code and a message for the user.
 type pageError struct {
-	status    int
-	title, Do string
+	status int
+	title  string
+	Do     string
 }
 
 func (f *pageError) Error() string { return f.title }

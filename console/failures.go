@@ -34,10 +34,11 @@ func (s *site) failures(req *request) error {
 		kinds[i] = failureKind{kind, causeOf(kind.Error), req.viewer.MayOperate && kind.JobID != uuid.Nil && causes[kind.Error] == ""}
 	}
 	req.render(http.StatusOK, "failures", "Failures", struct {
-		Unavailable    bool
-		At             time.Time
-		Kinds          []failureKind
-		LookedAt, More int
+		Unavailable bool
+		At          time.Time
+		Kinds       []failureKind
+		LookedAt    int
+		More        int
 	}{found.Unavailable, found.At, kinds, found.Value.LookedAt, len(found.Value.Kinds) - len(kinds)})
 	return nil
 }

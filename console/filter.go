@@ -30,9 +30,15 @@ func parseFilter(values url.Values) *filter {
 		}
 	}
 	f.Params = notifyq.ListParams{
-		Status: notifyq.Status(strings.ToUpper(f.text("status"))), Channel: notifyq.Channel(f.text("channel")), Tenant: f.Get("tenant"),
-		ErrorContains: errorPattern(f.text("error")), Since: f.time("since"), Until: f.time("until"), Group: f.Get("group"),
-		Category: f.text("category"), DeliveryState: notifyq.DeliveryState(strings.ToLower(f.text("deliveryState"))),
+		Status:         notifyq.Status(strings.ToUpper(f.text("status"))),
+		Channel:        notifyq.Channel(f.text("channel")),
+		Tenant:         f.Get("tenant"),
+		ErrorContains:  errorPattern(f.text("error")),
+		Since:          f.time("since"),
+		Until:          f.time("until"),
+		Group:          f.Get("group"),
+		Category:       f.text("category"),
+		DeliveryState:  notifyq.DeliveryState(strings.ToLower(f.text("deliveryState"))),
 		ScheduledUntil: f.time("scheduledUntil"),
 	}
 	return f
@@ -99,9 +105,15 @@ func (f *filter) Redrivable() bool {
 // RedriveForm returns the values of the bulk redrive form that select the same jobs.
 func (f *filter) RedriveForm() url.Values {
 	return url.Values{
-		"Status": {string(f.Params.Status)}, "Channel": {f.text("channel")}, "Tenant": {f.Params.Tenant},
-		"Kind": {f.Params.Error}, "Error": {f.Params.Error}, "ErrorContains": {f.text("error")},
-		"CreatedSince": {f.text("since")}, "CreatedUntil": {f.text("until")}, "PerSecond": {defaultRate},
+		"Status":        {string(f.Params.Status)},
+		"Channel":       {f.text("channel")},
+		"Tenant":        {f.Params.Tenant},
+		"Kind":          {f.Params.Error},
+		"Error":         {f.Params.Error},
+		"ErrorContains": {f.text("error")},
+		"CreatedSince":  {f.text("since")},
+		"CreatedUntil":  {f.text("until")},
+		"PerSecond":     {defaultRate},
 	}
 }
 

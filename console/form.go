@@ -96,11 +96,17 @@ var rules = map[string]string{
 	"Weight":        "Enter a whole number from 1 to 100.",
 	"Quotas":        "Use up to 100 valid channel names, and quotas from 1 to 1,000,000,000,000. A reserve must be less than each quota in its row.",
 
-	"ScheduledUntil": "Enter a valid time.",
-	"BacklogReserve": "Enter a whole number that is less than the backlog.",
-	"Exempt":         "Enter names of limits, such as backlog, contentBytes or quotas.EMAIL.daily.",
-	"ContentBytes":   capRule, "Policies": capRule, "PausedGroups": capRule, "Redrives": capRule, "Suppressions": capRule, "WebhookEndpoints": capRule,
-	"Users": capRule, "InboxItems": capRule,
+	"ScheduledUntil":   "Enter a valid time.",
+	"BacklogReserve":   "Enter a whole number that is less than the backlog.",
+	"Exempt":           "Enter names of limits, such as backlog, contentBytes or quotas.EMAIL.daily.",
+	"ContentBytes":     capRule,
+	"Policies":         capRule,
+	"PausedGroups":     capRule,
+	"Redrives":         capRule,
+	"Suppressions":     capRule,
+	"WebhookEndpoints": capRule,
+	"Users":            capRule,
+	"InboxItems":       capRule,
 }
 
 const capRule = "Enter a whole number up to 1,000,000,000,000,000."

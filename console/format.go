@@ -16,20 +16,42 @@ import (
 
 // templateFuncs are the functions available to templates.
 var templateFuncs = template.FuncMap{
-	"when": when, "clock": clock, "markTimes": markTimes, "span": span, "exactSpan": exactSpan, "weekdays": weekdays,
-	"number": anyNumber, "count": count, "dueCount": dueCount,
-	"state": state, "stateClass": stateClass, "hasFailed": hasFailed, "states": func() []notifyq.Status { return states },
-	"recipient": maskedRecipient, "masked": maskedText, "key": mask.Key, "cause": causeOf,
-	"maskedReason": maskedReason, "actionLabel": actionLabel, "inDigest": inDigest, "statusBadge": statusBadge,
-	"activity": activityURL, "group": groupURL, "groupQuery": groupQuery, "assetVersion": func() string { return assetVersion },
-	"form": newReasonForm, "irreversibleForm": newIrreversibleForm,
+	"when":             when,
+	"clock":            clock,
+	"markTimes":        markTimes,
+	"span":             span,
+	"exactSpan":        exactSpan,
+	"weekdays":         weekdays,
+	"number":           anyNumber,
+	"count":            count,
+	"dueCount":         dueCount,
+	"state":            state,
+	"stateClass":       stateClass,
+	"hasFailed":        hasFailed,
+	"states":           func() []notifyq.Status { return states },
+	"recipient":        maskedRecipient,
+	"masked":           maskedText,
+	"key":              mask.Key,
+	"cause":            causeOf,
+	"maskedReason":     maskedReason,
+	"actionLabel":      actionLabel,
+	"inDigest":         inDigest,
+	"statusBadge":      statusBadge,
+	"activity":         activityURL,
+	"group":            groupURL,
+	"groupQuery":       groupQuery,
+	"assetVersion":     func() string { return assetVersion },
+	"form":             newReasonForm,
+	"irreversibleForm": newIrreversibleForm,
 }
 
 // reasonForm is the template data for a form that asks for a reason and confirms an action.
 type reasonForm struct {
 	view
-	Action, Button, Why string
-	Irreversible        bool // the form warns that the action cannot be undone
+	Action       string
+	Button       string
+	Why          string
+	Irreversible bool // the form warns that the action cannot be undone
 }
 
 func newReasonForm(v view, action, button, why string) reasonForm {

@@ -26,7 +26,8 @@ const (
 // groupPage is the template data for a group, or for the list of groups.
 type groupPage struct {
 	notifyq.GroupProgress
-	Name, Tenant  string
+	Name          string
+	Tenant        string
 	AllTenants    bool
 	Unavailable   bool // the jobs could not be counted
 	Cancellations part[store.Cancellations]
@@ -108,7 +109,11 @@ func (req *request) groupCancellations(page *groupPage) part[store.Cancellations
 
 func (s *site) listGroups(req *request, page *groupPage) {
 	query := req.r.URL.Query()
-	params := notifyq.ListGroupsParams{Tenant: page.Tenant, Prefix: cmp.Or(query.Get("prefix"), page.Name), Cursor: query.Get("cursor")}
+	params := notifyq.ListGroupsParams{
+		Tenant: page.Tenant,
+		Prefix: cmp.Or(query.Get("prefix"), page.Name),
+		Cursor: query.Get("cursor"),
+	}
 	if page.Browse = params.Prefix+params.Cursor+query.Get("tenant") != ""; !page.Browse {
 		page.Recent = loadOne(req.ctx(), s.options.Logger, req.recentGroups)
 	}
@@ -118,7 +123,11 @@ func (s *site) listGroups(req *request, page *groupPage) {
 			return nil, nil
 		}
 		if next != "" {
-			page.Next = "?" + url.Values{"tenant": {params.Tenant}, "prefix": {params.Prefix}, "cursor": {next}}.Encode()
+			page.Next = "?" + url.Values{
+				"tenant": {params.Tenant},
+				"prefix": {params.Prefix},
+				"cursor": {next},
+			}.Encode()
 		}
 		return groups, err
 	})
@@ -187,7 +196,9 @@ func (p *groupPage) Query() string {
 }
 
 // redirectToGroup is like redirectUp but keeps the query, which names the group.
-func redirectToGroup(req *request) error { return req.redirect("groups?" + req.r.URL.Query().Encode()) }
+func redirectToGroup(req *request) error {
+	return req.redirect("groups?" + req.r.URL.Query().Encode())
+}
 
 // Activity returns the URL of the group's jobs that have a status.
 func (p *groupPage) Activity(status notifyq.Status) string {
@@ -203,8 +214,12 @@ func (p *groupPage) Finished() int { return p.Total - p.Pending - p.Processing }
 // Figures returns the cards that count the jobs.
 func (p *groupPage) Figures() []figure {
 	all := statusFigures(map[notifyq.Status]int64{
-		notifyq.StatusPending: int64(p.Pending), notifyq.StatusProcessing: int64(p.Processing), notifyq.StatusSent: int64(p.Sent),
-		notifyq.StatusFailed: int64(p.Failed), notifyq.StatusDeadLettered: int64(p.DeadLettered), notifyq.StatusCancelled: int64(p.Cancelled),
+		notifyq.StatusPending:      int64(p.Pending),
+		notifyq.StatusProcessing:   int64(p.Processing),
+		notifyq.StatusSent:         int64(p.Sent),
+		notifyq.StatusFailed:       int64(p.Failed),
+		notifyq.StatusDeadLettered: int64(p.DeadLettered),
+		notifyq.StatusCancelled:    int64(p.Cancelled),
 	})
 	if p.Cancellations.Unavailable {
 		all[len(all)-1].Text = "Cancelled or not needed"

@@ -39,7 +39,12 @@ func (s *site) home(req *request) error {
 	if i < 0 {
 		return errRange
 	}
-	page := &homePage{overview: req.overview(), Ranges: timeRanges, Range: timeRanges[i], Charted: notifyq.Channel(query.Get("channel"))}
+	page := &homePage{
+		overview: req.overview(),
+		Ranges:   timeRanges,
+		Range:    timeRanges[i],
+		Charted:  notifyq.Channel(query.Get("channel")),
+	}
 	page.Stats.Unavailable, page.Outcomes.Unavailable = true, true
 	page.Reports.Unavailable, page.Cancellations.Unavailable = true, true
 	status := http.StatusOK

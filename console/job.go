@@ -138,7 +138,8 @@ func (p *jobPage) Related() map[string]uuid.UUID {
 // shownCause is a cause with a link to the page where it can be resolved.
 type shownCause struct {
 	notifyq.Cause
-	Link, To string
+	Link string
+	To   string
 }
 
 // job serves a job's page with personal data masked.
@@ -174,9 +175,13 @@ func (s *site) revealJob(req *request) error {
 	return req.showJob(&revealed)
 }
 
-func (s *site) redriveJob(req *request) error { return req.changeJob(req.client.Redrive, "redriven") }
+func (s *site) redriveJob(req *request) error {
+	return req.changeJob(req.client.Redrive, "redriven")
+}
 
-func (s *site) cancelJob(req *request) error { return req.changeJob(req.client.Cancel, "cancelled") }
+func (s *site) cancelJob(req *request) error {
+	return req.changeJob(req.client.Cancel, "cancelled")
+}
 
 func (s *site) sendJobNow(req *request) error { return req.changeJob(req.client.SendNow, "due") }
 

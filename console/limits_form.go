@@ -48,8 +48,9 @@ func newLimitsForm(l notifyq.TenantLimits) limitsForm {
 }
 
 type capField struct {
-	Name, Label string
-	Value       *int64
+	Name  string
+	Label string
+	Value *int64
 }
 
 func capFields(c *notifyq.Caps) []capField {
@@ -81,8 +82,11 @@ func (f limitsForm) QuotaRows() (rows []string) {
 
 func (f limitsForm) limits() notifyq.TenantLimits {
 	l := notifyq.TenantLimits{
-		RatePerSecond: f.decimal("RatePerSecond", math.MaxInt32), Quotas: map[notifyq.Channel]notifyq.Quota{},
-		Backlog: int(f.integer("Backlog", 32)), BacklogReserve: int(f.integer("BacklogReserve", 32)), Weight: int(f.integer("Weight", 32)),
+		RatePerSecond:  f.decimal("RatePerSecond", math.MaxInt32),
+		Quotas:         map[notifyq.Channel]notifyq.Quota{},
+		Backlog:        int(f.integer("Backlog", 32)),
+		BacklogReserve: int(f.integer("BacklogReserve", 32)),
+		Weight:         int(f.integer("Weight", 32)),
 	}
 	for _, c := range capFields(&l.Caps) {
 		*c.Value = f.integer(c.Name, 64)
@@ -97,7 +101,11 @@ func (f limitsForm) limits() notifyq.TenantLimits {
 		if i == len(rows)-1 { // the other rows hold stored names
 			channel = f.channel("Channel" + row)
 		}
-		q := notifyq.Quota{Daily: f.integer("Daily"+row, 64), Monthly: f.integer("Monthly"+row, 64), Reserve: f.integer("Reserve"+row, 64)}
+		q := notifyq.Quota{
+			Daily:   f.integer("Daily"+row, 64),
+			Monthly: f.integer("Monthly"+row, 64),
+			Reserve: f.integer("Reserve"+row, 64),
+		}
 		switch {
 		case q == notifyq.Quota{}:
 		case channel == "" || l.Quotas[channel] != notifyq.Quota{}:

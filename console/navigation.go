@@ -7,8 +7,9 @@ import (
 
 // navLink is a page in the navigation.
 type navLink struct {
-	Text, Path string
-	Current    string // the value of aria-current, or ""
+	Text    string
+	Path    string
+	Current string // the value of aria-current, or ""
 }
 
 // navGroup is a tab of the navigation. It has at least one page for every viewer, and leads to the first.

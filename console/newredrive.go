@@ -52,10 +52,16 @@ func (s *site) startRedrive(req *request) error {
 // redrive converts the form to redrive parameters.
 func (f formData) redrive() notifyq.StartRedriveParams {
 	return notifyq.StartRedriveParams{
-		Status: notifyq.Status(f.text("Status")), Channel: notifyq.Channel(f.text("Channel")), Error: f.Get("Error"),
-		Since: f.time("Since"), Until: f.time("Until"), PerSecond: f.rate(),
-		Tenant: f.Get("Tenant"), ErrorContains: errorPattern(f.text("ErrorContains")),
-		CreatedSince: f.time("CreatedSince"), CreatedUntil: f.time("CreatedUntil"),
+		Status:        notifyq.Status(f.text("Status")),
+		Channel:       notifyq.Channel(f.text("Channel")),
+		Error:         f.Get("Error"),
+		Since:         f.time("Since"),
+		Until:         f.time("Until"),
+		PerSecond:     f.rate(),
+		Tenant:        f.Get("Tenant"),
+		ErrorContains: errorPattern(f.text("ErrorContains")),
+		CreatedSince:  f.time("CreatedSince"),
+		CreatedUntil:  f.time("CreatedUntil"),
 	}
 }
 

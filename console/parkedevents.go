@@ -41,7 +41,11 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 	}
 	parked := len(page.Events)
 	if page.Next != "" {
-		more, err := req.client.ListParked(req.ctx(), notifyq.ParkedParams{Endpoint: p.Endpoint, Limit: parkedCounted, Cursor: page.Next})
+		more, err := req.client.ListParked(req.ctx(), notifyq.ParkedParams{
+			Endpoint: p.Endpoint,
+			Limit:    parkedCounted,
+			Cursor:   page.Next,
+		})
 		if err != nil {
 			return err
 		}
@@ -61,12 +65,15 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 	}
 	req.render(status, "heldevents", title, struct {
 		formData
-		Name, From, Next string
-		Address          url.Values // the query that selects the endpoint
-		Of               *endpoint
-		Events           []parkedEvent
-		Parked, Left     int
-		More             bool // Parked is a lower bound
+		Name    string
+		From    string
+		Next    string
+		Address url.Values // the query that selects the endpoint
+		Of      *endpoint
+		Events  []parkedEvent
+		Parked  int
+		Left    int
+		More    bool // Parked is a lower bound
 	}{f, p.Endpoint, p.Cursor, page.Next, url.Values{"of": {p.Endpoint}}, of, events, parked, int(left), parked == parkedPerPage+parkedCounted})
 	return nil
 }
@@ -91,7 +98,12 @@ func (s *site) redriveEvents(req *request) error {
 	if err != nil {
 		return err
 	}
-	p := notifyq.RedriveEventsParams{Endpoint: endpointName(req), Limit: maxResent, PerSecond: f.rate(), Operation: f.operation(req)}
+	p := notifyq.RedriveEventsParams{
+		Endpoint:  endpointName(req),
+		Limit:     maxResent,
+		PerSecond: f.rate(),
+		Operation: f.operation(req),
+	}
 	if p.Endpoint == "" {
 		p.Reason = notifyq.ParkedExhausted // a disabled endpoint's events would be parked again and use up the limit
 		if f.Get("Cause") == "refused" {

@@ -41,9 +41,11 @@ type problem struct {
 
 // problemGroup holds the problems of one severity.
 type problemGroup struct {
-	Level          badge
-	Total, Omitted int
-	Shown, Folded  []problem
+	Level   badge
+	Total   int
+	Omitted int
+	Shown   []problem
+	Folded  []problem
 }
 
 // ProblemGroups returns the problems by severity, most severe first.

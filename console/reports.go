@@ -26,7 +26,14 @@ func reportEntry(job *notifyq.Job, r notifyq.Report, revealed bool) timelineEntr
 	if !revealed {
 		r.Address, r.Detail = maskedRecipient(r.Address), maskedText(r.Detail)
 	}
-	e := timelineEntry{At: r.At, Class: label.class, Text: cmp.Or(label.text, string(r.Kind)), Detail: r.Detail, Provider: r.Provider, IsOwnReport: !isCopy}
+	e := timelineEntry{
+		At:          r.At,
+		Class:       label.class,
+		Text:        cmp.Or(label.text, string(r.Kind)),
+		Detail:      r.Detail,
+		Provider:    r.Provider,
+		IsOwnReport: !isCopy,
+	}
 	if r.Kind != notifyq.ReportDelivered {
 		e.Code = r.Code
 	}

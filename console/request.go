@@ -45,7 +45,8 @@ func (req *request) root() string {
 
 // view is the data passed to every template.
 type view struct {
-	Title, Name string
+	Title       string
+	Name        string
 	Root        string // relative URL of the console's root
 	Section     string // the first segment of the path
 	Navigation  []navGroup
@@ -72,10 +73,21 @@ func (v view) WithReason() view {
 func (req *request) render(status int, page, title string, data any) {
 	section, _, _ := strings.Cut(strings.TrimPrefix(req.r.URL.Path, "/"), "/")
 	shown := view{
-		Title: title, Name: req.options.Name, Root: req.root(), Section: section, Viewer: req.viewer, SignOut: req.options.SignOut,
-		NeedsReason: req.options.RequireReason, Notice: notices[req.r.URL.Query().Get("done")], Now: time.Now(), Data: data,
-		Submitted: req.r.PostForm, Warning: req.warning(), Users: req.directory() != nil, Navigation: req.navigation(),
-		tagger: sync.OnceValue(req.loadTagger),
+		Title:       title,
+		Name:        req.options.Name,
+		Root:        req.root(),
+		Section:     section,
+		Viewer:      req.viewer,
+		SignOut:     req.options.SignOut,
+		NeedsReason: req.options.RequireReason,
+		Notice:      notices[req.r.URL.Query().Get("done")],
+		Now:         time.Now(),
+		Data:        data,
+		Submitted:   req.r.PostForm,
+		Warning:     req.warning(),
+		Users:       req.directory() != nil,
+		Navigation:  req.navigation(),
+		tagger:      sync.OnceValue(req.loadTagger),
 	}
 	var body bytes.Buffer
 	if err := req.pages[page]().Execute(&body, shown); err != nil {
@@ -134,8 +146,13 @@ const warningCookie = "notifyq_warning"
 
 func (req *request) setWarningCookie(text string, maxAge int) {
 	http.SetCookie(req.w, &http.Cookie{
-		Name: warningCookie, Value: base64.RawURLEncoding.EncodeToString([]byte(text)), Path: "/", MaxAge: maxAge,
-		HttpOnly: true, Secure: req.r.TLS != nil, SameSite: http.SameSiteStrictMode,
+		Name:     warningCookie,
+		Value:    base64.RawURLEncoding.EncodeToString([]byte(text)),
+		Path:     "/",
+		MaxAge:   maxAge,
+		HttpOnly: true,
+		Secure:   req.r.TLS != nil,
+		SameSite: http.SameSiteStrictMode,
 	})
 }
 

@@ -43,8 +43,11 @@ func (s *site) suppressions(req *request) error {
 		return err
 	}
 	entries, next, err := req.client.Suppressions().List(req.ctx(), notifyq.SuppressionFilter{
-		Address: f.text("Address"), Channel: notifyq.Channel(f.text("Channel")), Category: f.text("Category"), Tenant: f.Get("Tenant"),
-		Reason: notifyq.SuppressionReason(f.Get("Kind")),
+		Address:  f.text("Address"),
+		Channel:  notifyq.Channel(f.text("Channel")),
+		Category: f.text("Category"),
+		Tenant:   f.Get("Tenant"),
+		Reason:   notifyq.SuppressionReason(f.Get("Kind")),
 	}, 0, f.Get("Cursor"))
 	page := suppressionsPage{formData: f, Entries: entries}
 	if err := page.showInvalid(err); err != nil {
@@ -70,8 +73,12 @@ func (s *site) addSuppression(req *request) error {
 		return err
 	}
 	entry := notifyq.Suppression{
-		Address: f.text("Address"), Channel: notifyq.Channel(f.text("Channel")), Category: f.text("Category"), Tenant: f.Get("Tenant"),
-		AllTenants: req.viewer.Tenant == nil && f.Get("Tenant") == "", Reason: notifyq.SuppressionReason(f.Get("Kind")),
+		Address:    f.text("Address"),
+		Channel:    notifyq.Channel(f.text("Channel")),
+		Category:   f.text("Category"),
+		Tenant:     f.Get("Tenant"),
+		AllTenants: req.viewer.Tenant == nil && f.Get("Tenant") == "",
+		Reason:     notifyq.SuppressionReason(f.Get("Kind")),
 	}
 	page, op := suppressionsPage{formData: f}, f.operation(req)
 	if len(f.Errors) == 0 {

@@ -201,7 +201,11 @@ func (t tenantRow) Usage() map[notifyq.Channel]channelUsage {
 		usage[channel] = channelUsage{Quota: quota}
 	}
 	for channel, sent := range t.SentThisMonth {
-		usage[channel] = channelUsage{Quota: t.Limits.Effective.Quotas[channel], Today: t.SentToday[channel], ThisMonth: sent}
+		usage[channel] = channelUsage{
+			Quota:     t.Limits.Effective.Quotas[channel],
+			Today:     t.SentToday[channel],
+			ThisMonth: sent,
+		}
 	}
 	addQuotaUse(usage, &t.TenantSummary)
 	return usage

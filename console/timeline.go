@@ -43,8 +43,13 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 			continue
 		}
 		all = append(all, timelineEntry{
-			At: a.EndedAt, Class: "bad", Text: "Attempt " + strconv.Itoa(a.Number) + " " + attemptResults[a.Class], Detail: show(a.Error),
-			Code: a.ErrorCode, Provider: a.Provider, Worker: a.Worker,
+			At:       a.EndedAt,
+			Class:    "bad",
+			Text:     "Attempt " + strconv.Itoa(a.Number) + " " + attemptResults[a.Class],
+			Detail:   show(a.Error),
+			Code:     a.ErrorCode,
+			Provider: a.Provider,
+			Worker:   a.Worker,
 		})
 	}
 	cancelled := false
@@ -53,7 +58,12 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 		if !revealed {
 			d.Reason = maskedReason(d.Reason)
 		}
-		all = append(all, timelineEntry{At: d.At, Class: "open", Text: cmp.Or(operationLabels[d.What], actionLabel(d.What)), By: by(d.Actor, d.Reason)})
+		all = append(all, timelineEntry{
+			At:    d.At,
+			Class: "open",
+			Text:  cmp.Or(operationLabels[d.What], actionLabel(d.What)),
+			By:    by(d.Actor, d.Reason),
+		})
 	}
 	all = append(all, finalEntries(job, cancelled)...)
 	for _, r := range reports {
@@ -71,14 +81,21 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 
 // attemptResults describes unsuccessful attempts by error class.
 var attemptResults = map[string]string{
-	"transient": "failed", "permanent": "was permanently rejected", "ambiguous": "had an unknown outcome: the provider may have accepted it",
-	"timeout": "timed out: the provider may have accepted it", "panic": "failed with a panic in the provider",
+	"transient":     "failed",
+	"permanent":     "was permanently rejected",
+	"ambiguous":     "had an unknown outcome: the provider may have accepted it",
+	"timeout":       "timed out: the provider may have accepted it",
+	"panic":         "failed with a panic in the provider",
 	"lease_expired": "recorded no result before its lease expired",
 }
 
 var operationLabels = map[string]string{
-	"cancel": "Cancelled", "redrive": "Redriven", "redrive_many": "Redriven in bulk", "reveal": "Personal data revealed",
-	"send_now": "Rescheduled to send now", "cancel_many": "Cancelled in bulk",
+	"cancel":       "Cancelled",
+	"redrive":      "Redriven",
+	"redrive_many": "Redriven in bulk",
+	"reveal":       "Personal data revealed",
+	"send_now":     "Rescheduled to send now",
+	"cancel_many":  "Cancelled in bulk",
 }
 
 func createdText(job *notifyq.Job) string {
@@ -115,8 +132,12 @@ func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
 }
 
 var reasons = map[string]string{
-	notifyq.ReasonExpired: "expired", notifyq.ReasonRefused: "rejected by the provider", notifyq.ReasonExhausted: "retries exhausted",
-	notifyq.ReasonAmbiguous: "outcome unknown", notifyq.ReasonLeaseExpired: "lease expired", notifyq.ReasonNotAllowed: "recipient not allowed",
+	notifyq.ReasonExpired:      "expired",
+	notifyq.ReasonRefused:      "rejected by the provider",
+	notifyq.ReasonExhausted:    "retries exhausted",
+	notifyq.ReasonAmbiguous:    "outcome unknown",
+	notifyq.ReasonLeaseExpired: "lease expired",
+	notifyq.ReasonNotAllowed:   "recipient not allowed",
 }
 
 func eventEntry(e *notifyq.JobEvent, show func(string) string) timelineEntry {
@@ -128,11 +149,25 @@ func eventEntry(e *notifyq.JobEvent, show func(string) string) timelineEntry {
 	case !e.PublishedAt.IsZero():
 		return timelineEntry{At: e.PublishedAt, Class: "good", Text: event + " was published"}
 	case !e.ParkedAt.IsZero() && e.Reason == notifyq.ParkedDisabled:
-		return timelineEntry{At: e.ParkedAt, Class: "warn", Text: event + " was parked because the endpoint is disabled"}
+		return timelineEntry{
+			At:    e.ParkedAt,
+			Class: "warn",
+			Text:  event + " was parked because the endpoint is disabled",
+		}
 	case !e.ParkedAt.IsZero():
-		return timelineEntry{At: e.ParkedAt, Class: "bad", Text: event + " was parked after " + count(e.Failures, "failure"), Detail: show(e.LastError)}
+		return timelineEntry{
+			At:     e.ParkedAt,
+			Class:  "bad",
+			Text:   event + " was parked after " + count(e.Failures, "failure"),
+			Detail: show(e.LastError),
+		}
 	case e.Failures > 0:
-		return timelineEntry{At: e.CreatedAt, Class: "warn", Text: event + " is pending after " + count(e.Failures, "failure"), Detail: show(e.LastError)}
+		return timelineEntry{
+			At:     e.CreatedAt,
+			Class:  "warn",
+			Text:   event + " is pending after " + count(e.Failures, "failure"),
+			Detail: show(e.LastError),
+		}
 	default:
 		return timelineEntry{At: e.CreatedAt, Class: "open", Text: event + " is pending"}
 	}

@@ -8,11 +8,13 @@ import (
 
 // timeRange is a period that the overview can chart.
 type timeRange struct {
-	Name, Label string
-	span, step  time.Duration
-	per         string        // the step in words
-	tick        time.Duration // between labels on the time axis
-	layout      string        // of those labels
+	Name   string
+	Label  string
+	span   time.Duration
+	step   time.Duration
+	per    string        // the step in words
+	tick   time.Duration // between labels on the time axis
+	layout string        // of those labels
 }
 
 // timeRanges lists the choices. The first is the default.
@@ -30,8 +32,11 @@ func (r timeRange) start(now time.Time) time.Time {
 
 // tally counts delivery attempts by result.
 type tally struct {
-	Sent, Retried, Failed, DeadLettered int
-	lagSum, maxLag                      float64 // in seconds
+	Sent           int
+	Retried        int
+	Failed         int
+	DeadLettered   int
+	lagSum, maxLag float64 // in seconds
 }
 
 func (t *tally) add(o *notifyq.Outcomes) {
@@ -69,7 +74,9 @@ func newTimeSeries(outcomes []notifyq.Outcomes, channel notifyq.Channel, period 
 	return s
 }
 
-func (s *timeSeries) at(step int) time.Time { return s.start.Add(time.Duration(step) * s.period.step) }
+func (s *timeSeries) at(step int) time.Time {
+	return s.start.Add(time.Duration(step) * s.period.step)
+}
 
 // peak returns the highest number of attempts in any step, and at least 1.
 func (s *timeSeries) peak() float64 {

@@ -252,7 +252,12 @@ func (u *userRequest) show(revealed bool) error {
 	if err != nil {
 		return err
 	}
-	page := &userPage{Profile: p, userRow: userRow{p.User, revealed}, Cursor: cursor, reasons: u.cancelReasons(p.Notices)}
+	page := &userPage{
+		Profile: p,
+		userRow: userRow{p.User, revealed},
+		Cursor:  cursor,
+		reasons: u.cancelReasons(p.Notices),
+	}
 	u.render(http.StatusOK, "user", "User "+userRow{UserSummary: p.User}.Key(u.id), page)
 	return nil
 }

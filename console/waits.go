@@ -55,7 +55,12 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 	if len(unfinished) > 0 {
 		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
 			c := core.Of(req.client)
-			waits, err := diagnose.Reader{Store: c.Store, Pool: c.Pool, Tenant: c.Tenant, Logger: c.Log}.Waits(ctx, unfinished)
+			waits, err := diagnose.Reader{
+				Store:  c.Store,
+				Pool:   c.Pool,
+				Tenant: c.Tenant,
+				Logger: c.Log,
+			}.Waits(ctx, unfinished)
 			return waits, c.DatabaseError("waits", err)
 		})
 	}

@@ -65,8 +65,9 @@ func (req *request) showWebhooks(f formData) error {
 	}
 	req.render(f.status(), "webhooks", "Tenant webhook endpoints", struct {
 		formData
-		Endpoints    []webhook
-		Tenant, Next string
+		Endpoints []webhook
+		Tenant    string
+		Next      string
 	}{f, list, query.Get("tenant"), next})
 	return nil
 }
@@ -166,10 +167,11 @@ func showWebhook(w *webhookRequest) error {
 	}
 	w.render(w.fields.status(), "webhook", "Webhook endpoint "+w.hook.Name, struct {
 		formData
-		Endpoint    webhook
-		Deliveries  []notifyq.WebhookDelivery
-		State, Next string
-		NoJob       uuid.UUID
+		Endpoint   webhook
+		Deliveries []notifyq.WebhookDelivery
+		State      string
+		Next       string
+		NoJob      uuid.UUID
 	}{w.fields, w.hook, deliveries, query.Get("state"), next, uuid.Nil})
 	return nil
 }

@@ -99,7 +99,9 @@ func authenticationProblem(ctx context.Context, err error) error {
 
 func unauthorized(detail string) *problem {
 	return &problem{
-		status: http.StatusUnauthorized, code: codeUnauthorized, detail: detail,
+		status: http.StatusUnauthorized,
+		code:   codeUnauthorized,
+		detail: detail,
 		header: [][2]string{{"WWW-Authenticate", auth.Challenge}},
 	}
 }
@@ -164,7 +166,9 @@ func (id *Identity) validate() error {
 	return nil
 }
 
-func validName(name string, maxBytes int) bool { return len(name) <= maxBytes && auth.Printable(name) }
+func validName(name string, maxBytes int) bool {
+	return len(name) <= maxBytes && auth.Printable(name)
+}
 
 // changes reports whether the route is an operator action.
 func changes(e *route.Route) bool {

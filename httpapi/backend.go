@@ -17,7 +17,12 @@ import (
 func (a *apiHandler) backendRoutes() []route.Route {
 	op := func(id, method, path, summary, description string) huma.Operation {
 		return huma.Operation{
-			OperationID: id, Method: method, Path: "/tenants/{tenant}" + path, Summary: summary, Description: description, Tags: []string{tagTenants},
+			OperationID: id,
+			Method:      method,
+			Path:        "/tenants/{tenant}" + path,
+			Summary:     summary,
+			Description: description,
+			Tags:        []string{tagTenants},
 		}
 	}
 	list := route.OK[api.TenantSenders]("The stored list")
@@ -51,14 +56,16 @@ func (a *apiHandler) backendRoutes() []route.Route {
 		Op: op("set-tenant-senders", http.MethodPut, "/senders", "Replace a tenant's allowed senders",
 			"The tenant's emails may use these senders and those that EMAIL_SENDERS lists for it. Any other from is refused, "+
 				"even if the list is empty."),
-		Body:     route.Resource[setSendersBody, api.TenantSenders](`{"senders": ["acme.example", "billing@pay.example"]}`),
-		Problems: []int{http.StatusConflict}, Successes: list,
-		Serve: setSenders,
+		Body:      route.Resource[setSendersBody, api.TenantSenders](`{"senders": ["acme.example", "billing@pay.example"]}`),
+		Problems:  []int{http.StatusConflict},
+		Successes: list,
+		Serve:     setSenders,
 	}, {
 		Op: op("get-tenant-senders", http.MethodGet, "/senders", "Get a tenant's allowed senders",
 			"Returns the stored list, without the entries of EMAIL_SENDERS."),
-		Problems: []int{http.StatusNotFound}, Successes: list,
-		Serve: getSenders,
+		Problems:  []int{http.StatusNotFound},
+		Successes: list,
+		Serve:     getSenders,
 	}, {
 		Op: op("delete-tenant-senders", http.MethodDelete, "/senders", "Delete a tenant's list of senders",
 			"Unless EMAIL_SENDERS has a list for the tenant, its emails then come from the configured sender."),
@@ -93,8 +100,13 @@ type setSendersBody struct {
 
 func encodeKey(k *notifyq.TenantKey, secret string) api.TenantKey {
 	return api.TenantKey{
-		Tenant: k.Tenant, Name: k.Name, Scopes: k.Scopes, Secret: secret,
-		CreatedAt: api.At(k.CreatedAt), ExpiresAt: api.At(k.ExpiresAt), ReplacedAt: api.At(k.ReplacedAt),
+		Tenant:     k.Tenant,
+		Name:       k.Name,
+		Scopes:     k.Scopes,
+		Secret:     secret,
+		CreatedAt:  api.At(k.CreatedAt),
+		ExpiresAt:  api.At(k.ExpiresAt),
+		ReplacedAt: api.At(k.ReplacedAt),
 	}
 }
 

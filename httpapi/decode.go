@@ -136,13 +136,31 @@ var identifier = regexp.MustCompile(`^[A-Za-z_$][A-Za-z0-9_ -]{0,31}$`)
 
 // synonyms maps the names that other APIs use to ours. The keys are folded.
 var synonyms = map[string]string{
-	"to": "recipient", "email": "recipient", "phone": "recipient", "address": "recipient",
-	"id": "idempotencyKey", "key": "idempotencyKey",
-	"body": "payload", "data": "payload", "message": "payload", "content": "payload",
-	"scheduledat": "sendAt", "runat": "sendAt", "delay": "delaySeconds", "expires": "expiresAt", "ttl": "expiresAt",
-	"attempts": "maxAttempts", "retries": "maxAttempts", "maxretries": "maxAttempts",
-	"tz": "timeZone", "after": "afterSeconds", "window": "windowSeconds",
-	"type": "channel", "state": "status", "items": "notifications", "messages": "notifications",
+	"to":          "recipient",
+	"email":       "recipient",
+	"phone":       "recipient",
+	"address":     "recipient",
+	"id":          "idempotencyKey",
+	"key":         "idempotencyKey",
+	"body":        "payload",
+	"data":        "payload",
+	"message":     "payload",
+	"content":     "payload",
+	"scheduledat": "sendAt",
+	"runat":       "sendAt",
+	"delay":       "delaySeconds",
+	"expires":     "expiresAt",
+	"ttl":         "expiresAt",
+	"attempts":    "maxAttempts",
+	"retries":     "maxAttempts",
+	"maxretries":  "maxAttempts",
+	"tz":          "timeZone",
+	"after":       "afterSeconds",
+	"window":      "windowSeconds",
+	"type":        "channel",
+	"state":       "status",
+	"items":       "notifications",
+	"messages":    "notifications",
 }
 
 // unknownRule describes an unknown name. kind is field or parameter.

@@ -28,14 +28,21 @@ func enumOf[T ~string](words ...T) *huma.Schema {
 func (a *apiHandler) deliverabilityRoutes() []route.Route {
 	return []route.Route{{
 		Op: huma.Operation{
-			OperationID: "get-deliverability", Method: http.MethodGet, Path: "/deliverability", Summary: "Count deliveries, bounces and complaints",
+			OperationID: "get-deliverability",
+			Method:      http.MethodGet,
+			Path:        "/deliverability",
+			Summary:     "Count deliveries, bounces and complaints",
 			Description: "Counts sent jobs by delivery state, with the most hard bounces and complaints first. A request counts for about " +
 				"a second, newest jobs first. If nextCursor is not null, continue with it and add up the pages.",
 			Tags: []string{tagNotifications},
 		},
 		Scope: auth.ScopeRead,
 		Query: []route.Parameter{
-			{Name: "by", Doc: "Count each tenant and channel (the default), or also each group or category", Schema: enumOf("tenant", "group", "category")},
+			{
+				Name:   "by",
+				Doc:    "Count each tenant and channel (the default), or also each group or category",
+				Schema: enumOf("tenant", "group", "category"),
+			},
 			route.Text("tenant", "Filter by tenant. The default is every tenant that the caller can access"),
 			route.Text("channel", "Filter by channel"),
 			route.Text("group", "Filter by group"),
@@ -60,15 +67,36 @@ func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.R
 		return route.Reply{}, invalidRequest("by", "must be tenant, group or category")
 	}
 	page, err := c.Client.Deliverability(ctx, notifyq.DeliverabilityParams{
-		Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel")), Group: c.Query.Get("group"), Category: c.Query.Get("category"),
-		Since: since, Until: until, ByGroup: by == "group", ByCategory: by == "category", Cursor: c.Query.Get("cursor"),
+		Tenant:     c.Query.Get("tenant"),
+		Channel:    a.channel(c.Query.Get("channel")),
+		Group:      c.Query.Get("group"),
+		Category:   c.Query.Get("category"),
+		Since:      since,
+		Until:      until,
+		ByGroup:    by == "group",
+		ByCategory: by == "category",
+		Cursor:     c.Query.Get("cursor"),
 	})
-	body := api.Deliverability{Items: make([]api.DeliverabilityCounts, len(page.Items)), NextCursor: api.Text(page.Next), ScannedTo: api.At(page.ScannedTo)}
+	body := api.Deliverability{
+		Items:      make([]api.DeliverabilityCounts, len(page.Items)),
+		NextCursor: api.Text(page.Next),
+		ScannedTo:  api.At(page.ScannedTo),
+	}
 	for i := range page.Items {
 		n := &page.Items[i]
-		body.Items[i] = api.DeliverabilityCounts{Tenant: n.Tenant, Channel: string(n.Channel), Group: api.Text(n.Group), Category: api.Text(n.Category)}
+		body.Items[i] = api.DeliverabilityCounts{
+			Tenant:   n.Tenant,
+			Channel:  string(n.Channel),
+			Group:    api.Text(n.Group),
+			Category: api.Text(n.Category),
+		}
 		body.Items[i].Add(&api.DeliverabilityCounts{
-			Sent: n.Sent, Delivered: n.Delivered, Bounced: n.Bounced, HardBounced: n.HardBounced, Complained: n.Complained, Dropped: n.Dropped,
+			Sent:        n.Sent,
+			Delivered:   n.Delivered,
+			Bounced:     n.Bounced,
+			HardBounced: n.HardBounced,
+			Complained:  n.Complained,
+			Dropped:     n.Dropped,
 		})
 	}
 	return route.Reply{Body: body}, err

@@ -72,7 +72,9 @@ func newDocument() *huma.OpenAPI {
 		Components: &huma.Components{
 			Schemas: schemas,
 			SecuritySchemes: map[string]*huma.SecurityScheme{securityScheme: {
-				Type: "http", Scheme: "bearer", Description: "An API key. A server with no keys configured accepts requests without one, provided that the Host " +
+				Type:   "http",
+				Scheme: "bearer",
+				Description: "An API key. A server with no keys configured accepts requests without one, provided that the Host " +
 					"header is a loopback address or a name without a dot and the request is not a cross-origin browser " +
 					"request.",
 			}},
@@ -125,7 +127,9 @@ const userScheme = "userToken"
 // documentForEndUsers is like document, for a route whose credential is a user's token.
 func (a *apiHandler) documentForEndUsers(e *route.Route) *huma.Operation {
 	a.huma.OpenAPI().Components.SecuritySchemes[userScheme] = &huma.SecurityScheme{
-		Type: "http", Scheme: "bearer", Description: "An expiring token for one user. It is not an API key.",
+		Type:        "http",
+		Scheme:      "bearer",
+		Description: "An expiring token for one user. It is not an API key.",
 	}
 	op := a.document(e)
 	op.Description, op.Security = e.Op.Description, []map[string][]string{{userScheme: {}}}
@@ -225,7 +229,8 @@ func (a *apiHandler) documentWarning(body reflect.Type) {
 	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(a.schemaOf(body).Ref)
 	if schema != nil && schema.Properties != nil && schema.Properties["warning"] == nil {
 		schema.Properties["warning"] = &huma.Schema{
-			Type: huma.TypeString, Description: "Present if the request probably missed its target, for example because no job has its tenant",
+			Type:        huma.TypeString,
+			Description: "Present if the request probably missed its target, for example because no job has its tenant",
 		}
 	}
 }
@@ -393,8 +398,11 @@ func (a *apiHandler) documentWebhooks() {
 	webhooks := map[string]*huma.PathItem{}
 	add := func(topic, summary string, body *huma.Schema) {
 		webhooks[topic] = &huma.PathItem{Post: &huma.Operation{
-			OperationID: "on-" + strings.NewReplacer(".", "-", "_", "-").Replace(topic), Summary: summary, Description: aboutWebhooks,
-			Tags: []string{tagWebhooks}, Parameters: webhookHeaders(),
+			OperationID: "on-" + strings.NewReplacer(".", "-", "_", "-").Replace(topic),
+			Summary:     summary,
+			Description: aboutWebhooks,
+			Tags:        []string{tagWebhooks},
+			Parameters:  webhookHeaders(),
 			Security:    []map[string][]string{}, // the signature takes the place of a credential
 			RequestBody: &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{"application/json": {Schema: body}}},
 			Responses: map[string]*huma.Response{
@@ -414,11 +422,13 @@ func (a *apiHandler) documentWebhooks() {
 	add(notifyq.TopicSuppressionAdded, "An address was suppressed automatically, or unsubscribed", suppression)
 	add(notifyq.TopicSuppressionRemoved, "An opt-out ended", suppression)
 	for topic, summary := range map[string]string{
-		notifyq.TopicSuppressionChanged: "An opt-out or a manual suppression was added or removed", notifyq.TopicTenantPurged: "A purge started",
-		notifyq.TopicPreferenceChanged: "A stored user's preference changed", notifyq.TopicRecipientErased: "An address or a user was erased",
-		notifyq.TopicNoticeWithdrawn: "Notices were retracted, or their scheduled inbox items were removed",
-		notifyq.TopicTimingChanged:   "A stored user's frequency or quiet hours changed",
-		notifyq.TopicContactChanged:  "A stored user's device or address was added or removed",
+		notifyq.TopicSuppressionChanged: "An opt-out or a manual suppression was added or removed",
+		notifyq.TopicTenantPurged:       "A purge started",
+		notifyq.TopicPreferenceChanged:  "A stored user's preference changed",
+		notifyq.TopicRecipientErased:    "An address or a user was erased",
+		notifyq.TopicNoticeWithdrawn:    "Notices were retracted, or their scheduled inbox items were removed",
+		notifyq.TopicTimingChanged:      "A stored user's frequency or quiet hours changed",
+		notifyq.TopicContactChanged:     "A stored user's device or address was added or removed",
 	} {
 		add(topic, summary, a.schemaOf(reflect.TypeFor[api.RestoreWebhook]()))
 		webhooks[topic].Post.Description = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
@@ -430,7 +440,13 @@ func (a *apiHandler) documentWebhooks() {
 
 func webhookHeaders() []*huma.Param {
 	header := func(name, doc string) *huma.Param {
-		return &huma.Param{Name: name, In: "header", Required: true, Description: doc, Schema: &huma.Schema{Type: huma.TypeString}}
+		return &huma.Param{
+			Name:        name,
+			In:          "header",
+			Required:    true,
+			Description: doc,
+			Schema:      &huma.Schema{Type: huma.TypeString},
+		}
 	}
 	return []*huma.Param{
 		header(signature.HeaderID, "The event's ID. Use it to deduplicate"),

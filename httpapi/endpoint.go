@@ -77,7 +77,12 @@ func (a *apiHandler) newCall(e *route.Route, r *http.Request) *route.Call {
 		if reflect.TypeOf(into).Elem() != e.Body.Type {
 			panic("httpapi: " + e.Op.OperationID + " decodes another type than it declares")
 		}
-		d := decoder{api: a, channels: slices.Concat(e.Channels, channels), response: e.Body.Response, unknownLast: e.UnknownLast}
+		d := decoder{
+			api:         a,
+			channels:    slices.Concat(e.Channels, channels),
+			response:    e.Body.Response,
+			unknownLast: e.UnknownLast,
+		}
 		return d.decode(c.Body, into)
 	}
 	return c

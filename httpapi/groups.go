@@ -51,7 +51,11 @@ func groupRoutes() []route.Route {
 	return []route.Route{
 		{
 			Op: huma.Operation{
-				OperationID: "list-groups", Method: http.MethodGet, Path: "/groups", Summary: "List groups", Tags: []string{tagNotifications},
+				OperationID: "list-groups",
+				Method:      http.MethodGet,
+				Path:        "/groups",
+				Summary:     "List groups",
+				Tags:        []string{tagNotifications},
 				Description: "Returns the groups that have jobs, ordered by name and then by tenant. A tenant's key sees only its own groups.",
 			},
 			Scope: auth.ScopeRead,
@@ -66,8 +70,12 @@ func groupRoutes() []route.Route {
 		},
 		{
 			Op: huma.Operation{
-				OperationID: "get-group", Method: http.MethodGet, Path: "/groups/{group}", Summary: "Get a group's progress",
-				Description: "Counts the group's jobs by status and estimates when the last one will finish.", Tags: []string{tagNotifications},
+				OperationID: "get-group",
+				Method:      http.MethodGet,
+				Path:        "/groups/{group}",
+				Summary:     "Get a group's progress",
+				Description: "Counts the group's jobs by status and estimates when the last one will finish.",
+				Tags:        []string{tagNotifications},
 			},
 			Scope:     auth.ScopeRead,
 			Query:     groupQuery(),
@@ -90,11 +98,19 @@ func listGroups(ctx context.Context, c *route.Call) (route.Reply, error) {
 		return route.Reply{}, err
 	}
 	groups, next, err := c.Client.ListGroups(ctx, notifyq.ListGroupsParams{
-		Tenant: c.Query.Get("tenant"), Prefix: c.Query.Get("prefix"), Limit: limit, Cursor: c.Query.Get("cursor"),
+		Tenant: c.Query.Get("tenant"),
+		Prefix: c.Query.Get("prefix"),
+		Limit:  limit,
+		Cursor: c.Query.Get("cursor"),
 	})
 	page := api.GroupPage{Items: make([]api.GroupSummary, len(groups)), NextCursor: api.Text(next)}
 	for i, g := range groups {
-		page.Items[i] = api.GroupSummary{Name: g.Name, Tenant: api.Text(g.Tenant), LastJobAt: api.At(g.LastJobAt), PausedAt: api.At(g.PausedAt)}
+		page.Items[i] = api.GroupSummary{
+			Name:      g.Name,
+			Tenant:    api.Text(g.Tenant),
+			LastJobAt: api.At(g.LastJobAt),
+			PausedAt:  api.At(g.PausedAt),
+		}
 	}
 	return route.Reply{Body: page}, err
 }
@@ -106,9 +122,21 @@ func getGroup(ctx context.Context, c *route.Call) (route.Reply, error) {
 	}
 	p, err := g.Progress(ctx)
 	return route.Reply{Body: api.GroupProgress{
-		Total: p.Total, Pending: p.Pending, Processing: p.Processing, Sent: p.Sent, Failed: p.Failed, DeadLettered: p.DeadLettered,
-		Cancelled: p.Cancelled, Digested: p.Digested, Cancelling: p.Cancelling, PausedAt: api.At(p.PausedAt), EstimatedEnd: api.At(p.EstimatedEnd),
-		PausedInAllTenants: p.PausedInAllTenants, Tenants: p.Tenants, InboxItems: p.InboxItems, Warning: p.Warning,
+		Total:              p.Total,
+		Pending:            p.Pending,
+		Processing:         p.Processing,
+		Sent:               p.Sent,
+		Failed:             p.Failed,
+		DeadLettered:       p.DeadLettered,
+		Cancelled:          p.Cancelled,
+		Digested:           p.Digested,
+		Cancelling:         p.Cancelling,
+		PausedAt:           api.At(p.PausedAt),
+		EstimatedEnd:       api.At(p.EstimatedEnd),
+		PausedInAllTenants: p.PausedInAllTenants,
+		Tenants:            p.Tenants,
+		InboxItems:         p.InboxItems,
+		Warning:            p.Warning,
 	}}, withWarning(err, p.Warning)
 }
 
@@ -122,8 +150,12 @@ func setGroupPaused(paused bool) groupAction[api.GroupPaused] {
 func cancelGroup(ctx context.Context, g notifyq.Group, op notifyq.Operation) (api.GroupCancelled, error) {
 	done, err := g.Cancel(ctx, op)
 	return api.GroupCancelled{
-		Cancelled: done.Cancelled, InFlight: done.InFlight, More: done.More, InboxItems: done.InboxItems,
-		Tenants: done.Tenants, Warning: done.Warning,
+		Cancelled:  done.Cancelled,
+		InFlight:   done.InFlight,
+		More:       done.More,
+		InboxItems: done.InboxItems,
+		Tenants:    done.Tenants,
+		Warning:    done.Warning,
 	}, err
 }
 
@@ -132,8 +164,12 @@ type groupAction[Body any] = func(context.Context, notifyq.Group, notifyq.Operat
 func groupActionRoute[Body any](action, summary, description string, act groupAction[Body], problems ...int) route.Route {
 	return route.Route{
 		Op: huma.Operation{
-			OperationID: action + "-group", Method: http.MethodPost, Path: "/groups/{group}/" + action, Summary: summary,
-			Description: description, Tags: []string{tagNotifications},
+			OperationID: action + "-group",
+			Method:      http.MethodPost,
+			Path:        "/groups/{group}/" + action,
+			Summary:     summary,
+			Description: description,
+			Tags:        []string{tagNotifications},
 		},
 		Scope:     auth.ScopeOperate,
 		Query:     groupQuery(),

@@ -140,4 +140,6 @@ func (contentPartsSchema) Schema(r huma.Registry) *huma.Schema {
 }
 
 // component registers T's schema and returns a reference to it.
-func component[T any](r huma.Registry) *huma.Schema { return r.Schema(reflect.TypeFor[T](), true, "") }
+func component[T any](r huma.Registry) *huma.Schema {
+	return r.Schema(reflect.TypeFor[T](), true, "")
+}

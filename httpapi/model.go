@@ -42,12 +42,16 @@ type model struct {
 //
 // Any other word is a format; see decoder.formatted and decoder.checkText.
 type member struct {
-	index                           []int
-	tag                             reflect.StructTag
-	enum                            []string
-	format                          string
-	required, readOnly, isTime      bool
-	nonempty, library, requiredLast bool
+	index        []int
+	tag          reflect.StructTag
+	enum         []string
+	format       string
+	required     bool
+	readOnly     bool
+	isTime       bool
+	nonempty     bool
+	library      bool
+	requiredLast bool
 }
 
 // models caches modelOf, because every request with a body needs it.

@@ -64,14 +64,29 @@ func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Not
 	d := decoder{api: a}
 	given := d.object(whole, "", value, reflect.ValueOf(&b).Elem())
 	n := notifyq.Notification{
-		IdempotencyKey: b.IdempotencyKey, Recipient: b.Recipient, Channel: a.channel(b.Channel), Payload: b.Payload.RawMessage,
-		Priority: priorities[b.Priority], SendAt: timeOf(b.SendAt), Delay: seconds(b.DelaySeconds), ExpiresAt: timeOf(b.ExpiresAt),
-		MaxAttempts: b.MaxAttempts, OnAmbiguous: normalize(b.OnAmbiguous, ambiguousPolicies),
-		User: b.User, Group: b.Group, Replace: b.Replace, Category: b.Category, TimeZone: b.TimeZone, Sensitive: b.Sensitive,
+		IdempotencyKey: b.IdempotencyKey,
+		Recipient:      b.Recipient,
+		Channel:        a.channel(b.Channel),
+		Payload:        b.Payload.RawMessage,
+		Priority:       priorities[b.Priority],
+		SendAt:         timeOf(b.SendAt),
+		Delay:          seconds(b.DelaySeconds),
+		ExpiresAt:      timeOf(b.ExpiresAt),
+		MaxAttempts:    b.MaxAttempts,
+		OnAmbiguous:    normalize(b.OnAmbiguous, ambiguousPolicies),
+		User:           b.User,
+		Group:          b.Group,
+		Replace:        b.Replace,
+		Category:       b.Category,
+		TimeZone:       b.TimeZone,
+		Sensitive:      b.Sensitive,
 	}
 	if f := &b.Fallback; slices.Contains(given, "fallback") {
 		n.Fallback = &notifyq.Fallback{
-			After: seconds(f.AfterSeconds), Recipient: f.Recipient, Channel: a.channel(f.Channel), Payload: f.Payload.RawMessage,
+			After:     seconds(f.AfterSeconds),
+			Recipient: f.Recipient,
+			Channel:   a.channel(f.Channel),
+			Payload:   f.Payload.RawMessage,
 			ExpiresAt: timeOf(f.ExpiresAt),
 		}
 	}

@@ -27,7 +27,11 @@ func policyRoutes() []route.Route {
 	const path = "/policies/{category}"
 	return []route.Route{{
 		Op: huma.Operation{
-			OperationID: "list-policies", Method: http.MethodGet, Path: "/policies", Summary: "List category policies", Tags: []string{tagPolicies},
+			OperationID: "list-policies",
+			Method:      http.MethodGet,
+			Path:        "/policies",
+			Summary:     "List category policies",
+			Tags:        []string{tagPolicies},
 			Description: "Returns up to 100 policies: the defaults, then the overrides of one tenant or all.",
 		},
 		Scope: auth.ScopeRead,
@@ -39,7 +43,11 @@ func policyRoutes() []route.Route {
 		Serve:     listPolicies,
 	}, {
 		Op: huma.Operation{
-			OperationID: "get-policy", Method: http.MethodGet, Path: path, Summary: "Get a category's policy", Tags: []string{tagPolicies},
+			OperationID: "get-policy",
+			Method:      http.MethodGet,
+			Path:        path,
+			Summary:     "Get a category's policy",
+			Tags:        []string{tagPolicies},
 			Description: "Returns the policy in effect for the tenant or, without a tenant, the default.",
 		},
 		Scope:     auth.ScopeRead,
@@ -48,16 +56,26 @@ func policyRoutes() []route.Route {
 		Problems:  []int{http.StatusNotFound},
 		Serve:     getPolicy,
 	}, policyChange(huma.Operation{
-		OperationID: "set-policy", Method: http.MethodPut, Path: path, Summary: "Set a category's policy",
+		OperationID: "set-policy",
+		Method:      http.MethodPut,
+		Path:        path,
+		Summary:     "Set a category's policy",
 		Description: "Creates or replaces the tenant's override or, without a tenant, the default. An override replaces the whole " +
 			"default, unless the default is essential. Waiting jobs are checked again. A warning names the removed values.",
 	}, policyExample, setPolicy), policyChange(huma.Operation{
-		OperationID: "update-policy", Method: http.MethodPatch, Path: path, Summary: "Change some fields of a policy",
+		OperationID: "update-policy",
+		Method:      http.MethodPatch,
+		Path:        path,
+		Summary:     "Change some fields of a policy",
 		Description: "Omitted and null members stay unchanged. false, 0, an empty string or an empty array removes a value. An array " +
 			"replaces the stored one. A missing policy is created, and a tenant's first override starts as a copy of the default.",
 	}, `{"unsubscribe": true}`, updatePolicy), {
 		Op: huma.Operation{
-			OperationID: "dry-run-policy", Method: http.MethodPost, Path: path + "/dry-run", Summary: "Try a category's policy", Tags: []string{tagPolicies},
+			OperationID: "dry-run-policy",
+			Method:      http.MethodPost,
+			Path:        path + "/dry-run",
+			Summary:     "Try a category's policy",
+			Tags:        []string{tagPolicies},
 			Description: "Validates a policy without storing it, and counts the pending jobs that would expire. Repeat the request " +
 				"until nextCursor is null, and add up the counts.",
 		},
@@ -69,10 +87,15 @@ func policyRoutes() []route.Route {
 		},
 		Body:      route.Resource[api.Policy, api.StoredPolicy](`{"expireAfterSeconds": 600}`),
 		Successes: route.OK[api.PolicyDryRun]("The count"),
-		Serve:     dryRunPolicy, DryRun: true,
+		Serve:     dryRunPolicy,
+		DryRun:    true,
 	}, {
 		Op: huma.Operation{
-			OperationID: "delete-policy", Method: http.MethodDelete, Path: path, Summary: "Delete a category's policy", Tags: []string{tagPolicies},
+			OperationID: "delete-policy",
+			Method:      http.MethodDelete,
+			Path:        path,
+			Summary:     "Delete a category's policy",
+			Tags:        []string{tagPolicies},
 			Description: "Deletes the tenant's override or, without a tenant, the default. Waiting jobs are checked again.",
 		},
 		Scope: auth.ScopeOperate,
@@ -225,16 +248,27 @@ var dayNames = []string{
 
 func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 	body := api.StoredPolicy{
-		Category: p.Category, Essential: p.Essential, Unsubscribe: p.Unsubscribe, TimeZone: api.Text(p.TimeZone), UpdatedAt: api.At(p.UpdatedAt),
-		Limits: make([]api.CategoryLimit, len(p.Limits)), QuietHours: make([]api.QuietHours, len(p.QuietHours)),
-		FallbackOnUndeliveredSeconds: int(p.FallbackOnUndelivered / time.Second), ExpireAfterSeconds: int(p.ExpireAfter / time.Second),
-		InheritedExpireAfterSeconds: int(p.InheritedExpireAfter / time.Second),
+		Category:                     p.Category,
+		Essential:                    p.Essential,
+		Unsubscribe:                  p.Unsubscribe,
+		TimeZone:                     api.Text(p.TimeZone),
+		UpdatedAt:                    api.At(p.UpdatedAt),
+		Limits:                       make([]api.CategoryLimit, len(p.Limits)),
+		QuietHours:                   make([]api.QuietHours, len(p.QuietHours)),
+		FallbackOnUndeliveredSeconds: int(p.FallbackOnUndelivered / time.Second),
+		ExpireAfterSeconds:           int(p.ExpireAfter / time.Second),
+		InheritedExpireAfterSeconds:  int(p.InheritedExpireAfter / time.Second),
 	}
 	if p.Override {
 		body.Tenant = &p.Tenant
 	}
 	for i, l := range p.Limits {
-		body.Limits[i] = api.CategoryLimit{Max: l.Max, WindowSeconds: int(l.Window / time.Second), Channel: string(l.Channel), Drop: l.Drop}
+		body.Limits[i] = api.CategoryLimit{
+			Max:           l.Max,
+			WindowSeconds: int(l.Window / time.Second),
+			Channel:       string(l.Channel),
+			Drop:          l.Drop,
+		}
 	}
 	for i, q := range p.QuietHours {
 		body.QuietHours[i] = api.QuietHours{From: q.From, Until: q.Until, Channel: string(q.Channel)}
@@ -281,7 +315,12 @@ func decodePolicy(c *route.Call, p *notifyq.Policy, stored ...notifyq.Channel) (
 	p.ExpireAfter = seconds(b.ExpireAfterSeconds)
 	p.Limits = nil
 	for _, l := range b.Limits {
-		p.Limits = append(p.Limits, notifyq.CategoryLimit{Max: l.Max, Window: seconds(l.WindowSeconds), Channel: notifyq.Channel(l.Channel), Drop: l.Drop})
+		p.Limits = append(p.Limits, notifyq.CategoryLimit{
+			Max:     l.Max,
+			Window:  seconds(l.WindowSeconds),
+			Channel: notifyq.Channel(l.Channel),
+			Drop:    l.Drop,
+		})
 	}
 	p.QuietHours = nil
 	for _, q := range b.QuietHours {

@@ -79,7 +79,10 @@ func invalidRequest(field, rule string) *problem {
 
 func invalidFields(rules []httpserver.FieldError) *problem {
 	return &problem{
-		status: http.StatusBadRequest, code: codeInvalidRequest, detail: "The request is invalid.", errors: rules,
+		status: http.StatusBadRequest,
+		code:   codeInvalidRequest,
+		detail: "The request is invalid.",
+		errors: rules,
 	}
 }
 
@@ -97,7 +100,12 @@ func (a *apiHandler) fail(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set(line[0], line[1])
 	}
 	httpserver.WriteProblem(w, r, httpserver.Problem{
-		Status: f.status, Code: f.code, Detail: f.detail, Errors: f.errors, CurrentStatus: string(f.current), Warning: f.warning,
+		Status:        f.status,
+		Code:          f.code,
+		Detail:        f.detail,
+		Errors:        f.errors,
+		CurrentStatus: string(f.current),
+		Warning:       f.warning,
 	})
 }
 
@@ -116,47 +124,83 @@ func problemFor(err error) *problem {
 		return invalidFields(fields)
 	case errors.Is(err, notifyq.ErrKeyReused):
 		return &problem{
-			status: http.StatusConflict, code: codeKeyReused, detail: "The idempotency key was already used for a different request.",
+			status: http.StatusConflict,
+			code:   codeKeyReused,
+			detail: "The idempotency key was already used for a different request.",
 		}
 	case errors.Is(err, notifyq.ErrBacklogFull):
 		return &problem{
-			status: http.StatusTooManyRequests, code: codeBacklogFull, header: [][2]string{{"Retry-After", retryAfter}},
+			status: http.StatusTooManyRequests,
+			code:   codeBacklogFull,
+			header: [][2]string{{"Retry-After", retryAfter}},
 			detail: "The tenant has reached its limit of unfinished notifications. Nothing was stored.",
 		}
 	case errors.Is(err, notifyq.ErrTenantPurging):
-		return &problem{status: http.StatusConflict, code: codeTenantPurging, detail: "The tenant is being purged. Nothing was stored."}
+		return &problem{
+			status: http.StatusConflict,
+			code:   codeTenantPurging,
+			detail: "The tenant is being purged. Nothing was stored.",
+		}
 	case errors.As(err, &capped):
 		return capProblem(capped)
 	case errors.Is(err, core.ErrUnknownUser):
 		const detail = "This tenant has no such user. Store the user with PUT /users/{id} first."
 		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: detail}
 	case errors.Is(err, notifyq.ErrNotFound):
-		return &problem{status: http.StatusNotFound, code: httpserver.CodeNotFound, detail: "The requested resource does not exist."}
+		return &problem{
+			status: http.StatusNotFound,
+			code:   httpserver.CodeNotFound,
+			detail: "The requested resource does not exist.",
+		}
 	case errors.Is(err, notifyq.ErrNotCancellable):
 		return &problem{
-			status: http.StatusConflict, code: codeNotCancellable, detail: "Only a pending notification can be cancelled.",
+			status: http.StatusConflict,
+			code:   codeNotCancellable,
+			detail: "Only a pending notification can be cancelled.",
 		}
 	case errors.Is(err, notifyq.ErrNotRedrivable):
 		return &problem{
-			status: http.StatusConflict, code: codeNotRedrivable,
+			status: http.StatusConflict,
+			code:   codeNotRedrivable,
 			detail: "Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased. " +
 				"It must not be sensitive or have a fallback that has started.",
 		}
 	case errors.Is(err, notifyq.ErrEndpointExists):
-		return &problem{status: http.StatusConflict, code: codeNameTaken, detail: "The tenant already has a webhook endpoint with this name."}
+		return &problem{
+			status: http.StatusConflict,
+			code:   codeNameTaken,
+			detail: "The tenant already has a webhook endpoint with this name.",
+		}
 	case errors.Is(err, notifyq.ErrWebhooksNotConfigured):
-		return &problem{status: http.StatusConflict, code: codeNotConfigured, detail: "Tenant webhooks require the operator to set ENCRYPTION_KEYS."}
+		return &problem{
+			status: http.StatusConflict,
+			code:   codeNotConfigured,
+			detail: "Tenant webhooks require the operator to set ENCRYPTION_KEYS.",
+		}
 	case errors.Is(err, notifyq.ErrKeyNameTaken):
-		return &problem{status: http.StatusConflict, code: codeNameTaken, detail: "The name belongs to another API key. Names are shared by all tenants."}
+		return &problem{
+			status: http.StatusConflict,
+			code:   codeNameTaken,
+			detail: "The name belongs to another API key. Names are shared by all tenants.",
+		}
 	case errors.Is(err, notifyq.ErrKeysNotGranted):
 		return &problem{
-			status: http.StatusConflict, code: codeNotConfigured,
+			status: http.StatusConflict,
+			code:   codeNotConfigured,
 			detail: "The server's database role may not change API keys. The operator must run notifyq-api keys grant ROLE as the schema owner.",
 		}
 	case errors.Is(err, notifyq.ErrNotParked):
-		return &problem{status: http.StatusConflict, code: codeNotParked, detail: "Only a parked event can be redriven."}
+		return &problem{
+			status: http.StatusConflict,
+			code:   codeNotParked,
+			detail: "Only a parked event can be redriven.",
+		}
 	case errors.Is(err, notifyq.ErrNotPending):
-		return &problem{status: http.StatusConflict, code: codeNotPending, detail: "Only a pending notification can be sent now, and only until it expires."}
+		return &problem{
+			status: http.StatusConflict,
+			code:   codeNotPending,
+			detail: "Only a pending notification can be sent now, and only until it expires.",
+		}
 	case errors.Is(err, notifyq.ErrRedriveOver):
 		return &problem{status: http.StatusConflict, code: codeRedriveOver, detail: "The redrive has already ended."}
 	case errors.Is(err, notifyq.ErrSchema):
@@ -172,12 +216,19 @@ func problemFor(err error) *problem {
 
 func unavailable(code, detail string) *problem {
 	return &problem{
-		status: http.StatusServiceUnavailable, code: code, detail: detail, header: [][2]string{{"Retry-After", retryAfter}},
+		status: http.StatusServiceUnavailable,
+		code:   code,
+		detail: detail,
+		header: [][2]string{{"Retry-After", retryAfter}},
 	}
 }
 
 func internalError() *problem {
-	return &problem{status: http.StatusInternalServerError, code: httpserver.CodeInternal, detail: "An internal error occurred."}
+	return &problem{
+		status: http.StatusInternalServerError,
+		code:   httpserver.CodeInternal,
+		detail: "An internal error occurred.",
+	}
 }
 
 // fieldError translates a library field name to its JSON name.
@@ -217,8 +268,9 @@ func databaseUnavailable(err error) bool {
 
 // problemCodes lists every error code for the OpenAPI document.
 var problemCodes = []struct {
-	status        int
-	code, meaning string
+	status  int
+	code    string
+	meaning string
 }{
 	{http.StatusBadRequest, codeInvalidJSON, "The body is not valid JSON."},
 	{http.StatusBadRequest, codeInvalidRequest, "A field or parameter is invalid. See errors."},

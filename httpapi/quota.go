@@ -41,7 +41,10 @@ func newQuotas(cfg *Config) quotas {
 
 // requestQuota is what one request holds, from authentication until its response is written.
 type requestQuota struct {
-	request, memory, storing, database *quota.Part
+	request  *quota.Part
+	memory   *quota.Part
+	storing  *quota.Part
+	database *quota.Part
 }
 
 func (s *quotas) forRequest(key string) *requestQuota {
@@ -89,12 +92,16 @@ func quotaProblem(err error, header ...[2]string) error {
 	switch {
 	case errors.Is(err, quota.ErrShare):
 		return &problem{
-			status: http.StatusTooManyRequests, code: codeTooManyRequests, header: header,
+			status: http.StatusTooManyRequests,
+			code:   codeTooManyRequests,
+			header: header,
 			detail: "You have too many requests in progress. Try again shortly.",
 		}
 	case errors.Is(err, quota.ErrFull):
 		return &problem{
-			status: http.StatusServiceUnavailable, code: codeOverloaded, header: header,
+			status: http.StatusServiceUnavailable,
+			code:   codeOverloaded,
+			header: header,
 			detail: "The server is overloaded. Try again shortly.",
 		}
 	default:

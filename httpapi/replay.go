@@ -22,12 +22,17 @@ const exampleEvent = `{"eventId":"019b7ca9-8c88-8000-8000-0123456789ab","jobId":
 func (a *apiHandler) replayRoutes() []route.Route {
 	return []route.Route{{
 		Op: huma.Operation{
-			OperationID: "replay-history", Method: http.MethodPost, Path: "/replay", Summary: "Replay what happened after a backup",
+			OperationID: "replay-history",
+			Method:      http.MethodPost,
+			Path:        "/replay",
+			Summary:     "Replay what happened after a backup",
 			Description: "Applies stored events or a vendor's log to a restored database. The request is safe to repeat. " +
 				"Events about stored users also require the users scope. Purges, and events about a tenant's stored users, require the tenants scope.",
 			Tags: []string{tagNotifications},
 		},
-		Scope: auth.ScopeOperate, AllTenants: true, Transfer: true,
+		Scope:      auth.ScopeOperate,
+		AllTenants: true,
+		Transfer:   true,
 		Query: []route.Parameter{
 			route.Boolean("vendorLog", "The body is a vendor's log instead of events"),
 			reasonParameter(),
@@ -55,10 +60,18 @@ func replayHistory(ctx context.Context, c *route.Call) (route.Reply, error) {
 		err = invalidRequest("body", broken.Rule)
 	}
 	return route.Reply{Body: api.ReplayedHistory{
-		Sent: api.ReplayCounts(r.Sent), Cancelled: api.ReplayCounts(r.Cancelled), Suppressions: api.ReplayCounts(r.Suppressions),
-		Preferences: api.ReplayCounts(r.Preferences), Erasures: api.ReplayCounts(r.Erasures), Purges: api.ReplayCounts(r.Purges),
-		DeadLettered: api.ReplayCounts(r.DeadLettered), Withdrawals: api.ReplayCounts(r.Withdrawals), Contacts: api.ReplayCounts(r.Contacts),
-		Ignored: r.Ignored, Unmatched: uuid.UUIDs(r.Unmatched).Strings(), Failed: uuid.UUIDs(r.Failed).Strings(),
+		Sent:         api.ReplayCounts(r.Sent),
+		Cancelled:    api.ReplayCounts(r.Cancelled),
+		Suppressions: api.ReplayCounts(r.Suppressions),
+		Preferences:  api.ReplayCounts(r.Preferences),
+		Erasures:     api.ReplayCounts(r.Erasures),
+		Purges:       api.ReplayCounts(r.Purges),
+		DeadLettered: api.ReplayCounts(r.DeadLettered),
+		Withdrawals:  api.ReplayCounts(r.Withdrawals),
+		Contacts:     api.ReplayCounts(r.Contacts),
+		Ignored:      r.Ignored,
+		Unmatched:    uuid.UUIDs(r.Unmatched).Strings(),
+		Failed:       uuid.UUIDs(r.Failed).Strings(),
 	}}, err
 }
 

@@ -92,7 +92,10 @@ func checkType(r *http.Request) error {
 // unsupported returns a 415 with a header that names the accepted value.
 func unsupported(detail, header, taken string) error {
 	return &problem{
-		status: http.StatusUnsupportedMediaType, code: codeUnsupportedMediaType, detail: detail, header: [][2]string{{header, taken}},
+		status: http.StatusUnsupportedMediaType,
+		code:   codeUnsupportedMediaType,
+		detail: detail,
+		header: [][2]string{{header, taken}},
 	}
 }
 
@@ -143,7 +146,8 @@ func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 	for name := range query {
 		if !slices.ContainsFunc(known, func(p route.Parameter) bool { return p.Name == name }) {
 			broken = append(broken, httpserver.FieldError{
-				Field: "query", Rule: unknownRule("parameter", name, names(known)),
+				Field: "query",
+				Rule:  unknownRule("parameter", name, names(known)),
 			})
 			break
 		}

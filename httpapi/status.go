@@ -18,21 +18,36 @@ import (
 func (a *apiHandler) statusRoutes() []route.Route {
 	return []route.Route{{
 		Op: huma.Operation{
-			OperationID: "get-status", Method: http.MethodGet, Path: "/status", Summary: "Check the queue's health",
+			OperationID: "get-status",
+			Method:      http.MethodGet,
+			Path:        "/status",
+			Summary:     "Check the queue's health",
 			Description: "Returns the current problems of the queue, or of the key's tenant. The status code is 200 at every " +
 				"level. A check that does not complete is reported as unknown.",
 			Tags: []string{tagHealth},
 		},
-		Scope: auth.ScopeRead, HealthCheck: true,
+		Scope:       auth.ScopeRead,
+		HealthCheck: true,
 		Query: []route.Parameter{
-			{Name: "lagWarningSeconds", Doc: "How long a job can be due before it causes a warning. The default is 60", Schema: &huma.Schema{Type: huma.TypeNumber}},
-			{Name: "lagCriticalSeconds", Doc: "How long a job can be due before it is critical. The default is 600", Schema: &huma.Schema{Type: huma.TypeNumber}},
+			{
+				Name:   "lagWarningSeconds",
+				Doc:    "How long a job can be due before it causes a warning. The default is 60",
+				Schema: &huma.Schema{Type: huma.TypeNumber},
+			},
+			{
+				Name:   "lagCriticalSeconds",
+				Doc:    "How long a job can be due before it is critical. The default is 600",
+				Schema: &huma.Schema{Type: huma.TypeNumber},
+			},
 		},
 		Successes: route.OK[api.QueueStatus]("The health report"),
 		Serve:     a.getStatus,
 	}, {
 		Op: huma.Operation{
-			OperationID: "list-workers", Method: http.MethodGet, Path: "/workers", Summary: "List workers",
+			OperationID: "list-workers",
+			Method:      http.MethodGet,
+			Path:        "/workers",
+			Summary:     "List workers",
 			Description: "Returns up to 1,000 workers, running workers first. Workers too old to register themselves are not listed.",
 			Tags:        []string{tagWorkers},
 		},
@@ -68,8 +83,11 @@ func readLag(query url.Values, name string) (time.Duration, error) {
 
 func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 	body := api.QueueStatus{
-		Level: string(h.Level), CheckedAt: api.At(h.CheckedAt), Unchecked: append([]string{}, h.Unchecked...),
-		Problems: make([]api.QueueProblem, len(h.Problems)), Channels: newChannelStateBodies(h.Channels),
+		Level:     string(h.Level),
+		CheckedAt: api.At(h.CheckedAt),
+		Unchecked: append([]string{}, h.Unchecked...),
+		Problems:  make([]api.QueueProblem, len(h.Problems)),
+		Channels:  newChannelStateBodies(h.Channels),
 	}
 	for _, r := range h.Reminders {
 		body.Reminders = append(body.Reminders, api.Reminder{Code: r.Code, Text: r.Text, Do: r.Do})
@@ -77,10 +95,21 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 	for i := range h.Problems {
 		p := &h.Problems[i]
 		body.Problems[i] = api.QueueProblem{
-			Code: string(p.Code), Level: string(p.Level), Text: p.Text, Do: p.Do, Command: api.Text(p.Command), Since: api.At(p.Since),
-			Count: p.Count, Channel: api.Text(p.Channel), Tenant: api.Text(p.Tenant), Endpoint: api.Text(p.Endpoint),
-			Status: api.Text(p.Status), Error: api.Text(p.Error), JobID: api.OptionalID(p.JobID),
-			Group: api.Text(p.Group), Category: api.Text(p.Category),
+			Code:     string(p.Code),
+			Level:    string(p.Level),
+			Text:     p.Text,
+			Do:       p.Do,
+			Command:  api.Text(p.Command),
+			Since:    api.At(p.Since),
+			Count:    p.Count,
+			Channel:  api.Text(p.Channel),
+			Tenant:   api.Text(p.Tenant),
+			Endpoint: api.Text(p.Endpoint),
+			Status:   api.Text(p.Status),
+			Error:    api.Text(p.Error),
+			JobID:    api.OptionalID(p.JobID),
+			Group:    api.Text(p.Group),
+			Category: api.Text(p.Category),
 		}
 	}
 	return body
@@ -97,15 +126,26 @@ func listWorkers(ctx context.Context, c *route.Call) (route.Reply, error) {
 
 func newWorkerBody(w *notifyq.KnownWorker) api.Worker {
 	body := api.Worker{
-		Name: w.Name, Version: w.Version, Channels: make([]string, len(w.Channels)), StartedAt: api.At(w.StartedAt), Alive: w.Alive,
-		Unresponsive: w.Unresponsive, SeenAt: api.At(w.SeenAt),
-		GoneAt: api.At(w.GoneAt), Draining: w.Draining, LeftAlone: make([]api.LeftAlone, len(w.LeftAlone)),
+		Name:         w.Name,
+		Version:      w.Version,
+		Channels:     make([]string, len(w.Channels)),
+		StartedAt:    api.At(w.StartedAt),
+		Alive:        w.Alive,
+		Unresponsive: w.Unresponsive,
+		SeenAt:       api.At(w.SeenAt),
+		GoneAt:       api.At(w.GoneAt),
+		Draining:     w.Draining,
+		LeftAlone:    make([]api.LeftAlone, len(w.LeftAlone)),
 	}
 	for i, channel := range w.Channels {
 		body.Channels[i] = string(channel)
 	}
 	for i, l := range w.LeftAlone {
-		body.LeftAlone[i] = api.LeftAlone{Channel: string(l.Channel), Until: api.At(l.Until), JobID: api.OptionalID(l.JobID)}
+		body.LeftAlone[i] = api.LeftAlone{
+			Channel: string(l.Channel),
+			Until:   api.At(l.Until),
+			JobID:   api.OptionalID(l.JobID),
+		}
 	}
 	return body
 }

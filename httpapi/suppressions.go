@@ -29,7 +29,11 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 	removed := route.OK[api.RemovedSuppressions]("The number of removed entries")
 	return []route.Route{{
 		Op: huma.Operation{
-			OperationID: "list-suppressions", Method: http.MethodGet, Path: "/suppressions", Summary: "List suppressions", Tags: tags,
+			OperationID: "list-suppressions",
+			Method:      http.MethodGet,
+			Path:        "/suppressions",
+			Summary:     "List suppressions",
+			Tags:        tags,
 			Description: "Returns the unexpired entries, newest first. For more filters, use POST /suppressions/search.",
 		},
 		Scope: auth.ScopeRead,
@@ -43,7 +47,11 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Serve:     a.listSuppressions,
 	}, {
 		Op: huma.Operation{
-			OperationID: "search-suppressions", Method: http.MethodPost, Path: "/suppressions/search", Summary: "Search suppressions", Tags: tags,
+			OperationID: "search-suppressions",
+			Method:      http.MethodPost,
+			Path:        "/suppressions/search",
+			Summary:     "Search suppressions",
+			Tags:        tags,
 			Description: "Works like GET /suppressions, but takes the filters in the body, which keeps addresses out of proxy logs.",
 		},
 		Scope:     auth.ScopeRead,
@@ -52,7 +60,11 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Serve:     a.searchSuppressions,
 	}, {
 		Op: huma.Operation{
-			OperationID: "add-suppression", Method: http.MethodPost, Path: "/suppressions", Summary: "Suppress an address", Tags: tags,
+			OperationID: "add-suppression",
+			Method:      http.MethodPost,
+			Path:        "/suppressions",
+			Summary:     "Suppress an address",
+			Tags:        tags,
 			Description: "Workers cancel matching jobs before their next attempt. The request is safe to repeat. If the entry exists, " +
 				"the one that expires later is kept.",
 		},
@@ -63,7 +75,11 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Serve:     a.addSuppression,
 	}, {
 		Op: huma.Operation{
-			OperationID: "remove-suppressions", Method: http.MethodPost, Path: "/suppressions/remove", Summary: "Remove suppressions by filter", Tags: tags,
+			OperationID: "remove-suppressions",
+			Method:      http.MethodPost,
+			Path:        "/suppressions/remove",
+			Summary:     "Remove suppressions by filter",
+			Tags:        tags,
 			Description: "Removes the entries that match all filters. It requires address, or both since and type.",
 		},
 		Scope:     auth.ScopeOperate,
@@ -72,7 +88,11 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Serve:     a.removeSuppressions,
 	}, {
 		Op: huma.Operation{
-			OperationID: "delete-suppression", Method: http.MethodDelete, Path: "/suppressions/{id}", Summary: "Remove a suppression", Tags: tags,
+			OperationID: "delete-suppression",
+			Method:      http.MethodDelete,
+			Path:        "/suppressions/{id}",
+			Summary:     "Remove a suppression",
+			Tags:        tags,
 			Description: "Removes one entry. Jobs that it has cancelled stay cancelled.",
 		},
 		Scope:     auth.ScopeOperate,
@@ -82,12 +102,16 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Serve:     deleteSuppression,
 	}, {
 		Op: huma.Operation{
-			OperationID: "import-suppressions", Method: http.MethodPost, Path: "/suppressions/import", Summary: "Import suppressions from CSV",
+			OperationID: "import-suppressions",
+			Method:      http.MethodPost,
+			Path:        "/suppressions/import",
+			Summary:     "Import suppressions from CSV",
 			Description: "Adds the rows of a CSV file of up to 32 MiB. If any row is invalid, nothing is stored. The request is safe to repeat. " +
 				"If some manual entries do not fit into the tenant's cap, all other entries are stored, and the response is cap_reached.",
 			Tags: []string{tagSuppressions},
 		},
-		Scope: auth.ScopeOperate, Transfer: true,
+		Scope:    auth.ScopeOperate,
+		Transfer: true,
 		Query: []route.Parameter{
 			route.Text("tenant", "Import for this tenant. Defaults to the key's tenant, if it has one"),
 			route.Boolean("allTenants", "Apply rows without a tenant to every tenant"),
@@ -105,11 +129,15 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 		Serve:        a.importSuppressions,
 	}, {
 		Op: huma.Operation{
-			OperationID: "export-suppressions", Method: http.MethodGet, Path: "/suppressions/export", Summary: "Export suppressions as CSV",
+			OperationID: "export-suppressions",
+			Method:      http.MethodGet,
+			Path:        "/suppressions/export",
+			Summary:     "Export suppressions as CSV",
 			Description: "Streams the matching entries, newest first. If the export fails midway, the response is aborted.",
 			Tags:        []string{tagSuppressions},
 		},
-		Scope: auth.ScopeRead, Transfer: true,
+		Scope:    auth.ScopeRead,
+		Transfer: true,
 		Query: []route.Parameter{
 			route.Text("tenant", "Filter by tenant"),
 			route.Text("channel", "Filter by channel"),
@@ -142,8 +170,13 @@ func (a *apiHandler) searchSuppressions(ctx context.Context, c *route.Call) (rou
 
 func (a *apiHandler) suppressionFilter(f *api.SuppressionFilter) notifyq.SuppressionFilter {
 	return notifyq.SuppressionFilter{
-		Address: f.Address, Tenant: f.Tenant, Channel: a.channel(f.Channel), Category: f.Category,
-		Reason: notifyq.SuppressionReason(f.Type), Since: timeOf(f.Since), Until: timeOf(f.Until),
+		Address:  f.Address,
+		Tenant:   f.Tenant,
+		Channel:  a.channel(f.Channel),
+		Category: f.Category,
+		Reason:   notifyq.SuppressionReason(f.Type),
+		Since:    timeOf(f.Since),
+		Until:    timeOf(f.Until),
 	}
 }
 
@@ -173,8 +206,13 @@ func (a *apiHandler) addSuppression(ctx context.Context, c *route.Call) (route.R
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 	stored, err := c.Client.Suppressions().Add(ctx, notifyq.Suppression{
-		Tenant: b.Tenant, AllTenants: b.AllTenants, Channel: channel, Address: b.Address, Category: b.Category,
-		Reason: suppressionType(b.Type, b.Reason), ExpiresAt: b.ExpiresAt,
+		Tenant:     b.Tenant,
+		AllTenants: b.AllTenants,
+		Channel:    channel,
+		Address:    b.Address,
+		Category:   b.Category,
+		Reason:     suppressionType(b.Type, b.Reason),
+		ExpiresAt:  b.ExpiresAt,
 	}, c.Operation(b.Reason))
 	return route.Reply{Body: encodeSuppression(&stored)}, err
 }
@@ -232,16 +270,28 @@ type removeSuppressionsBody struct {
 
 func encodeSuppression(s *notifyq.Suppression) api.Suppression {
 	return api.Suppression{
-		ID: s.ID.String(), Tenant: api.Text(s.Tenant), AllTenants: s.AllTenants, Channel: string(s.Channel), Address: api.Text(s.Address),
-		Category: api.Text(s.Category), Type: string(s.Reason), Provider: api.Text(s.Provider), Code: api.Text(s.Code), JobID: api.OptionalID(s.JobID),
-		CreatedAt: api.At(s.CreatedAt), ExpiresAt: api.At(s.ExpiresAt),
+		ID:         s.ID.String(),
+		Tenant:     api.Text(s.Tenant),
+		AllTenants: s.AllTenants,
+		Channel:    string(s.Channel),
+		Address:    api.Text(s.Address),
+		Category:   api.Text(s.Category),
+		Type:       string(s.Reason),
+		Provider:   api.Text(s.Provider),
+		Code:       api.Text(s.Code),
+		JobID:      api.OptionalID(s.JobID),
+		CreatedAt:  api.At(s.CreatedAt),
+		ExpiresAt:  api.At(s.ExpiresAt),
 	}
 }
 
 func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
 	o := suppressioncsv.Options{
-		Channel: a.channel(c.Query.Get("channel")), Channels: a.cfg.Channels, Category: c.Query.Get("category"),
-		Country: c.Query.Get("country"), Operation: c.Operation(c.Query.Get("reason")),
+		Channel:   a.channel(c.Query.Get("channel")),
+		Channels:  a.cfg.Channels,
+		Category:  c.Query.Get("category"),
+		Country:   c.Query.Get("country"),
+		Operation: c.Operation(c.Query.Get("reason")),
 	}
 	err := readSuppressionType(c.Query, &o.Reason)
 	var allTenantsErr, dryRunErr error
@@ -261,12 +311,19 @@ func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (rou
 		ctx = store.WithoutCaps(ctx)
 	}
 	r, err := suppressioncsv.Import(ctx, client, bytes.NewReader(c.Body), o)
-	return route.Reply{Body: api.ImportedSuppressions{Rows: r.Rows, Added: r.Added, Skipped: r.Skipped, Undated: r.Undated}}, err
+	return route.Reply{Body: api.ImportedSuppressions{
+		Rows:    r.Rows,
+		Added:   r.Added,
+		Skipped: r.Skipped,
+		Undated: r.Undated,
+	}}, err
 }
 
 func (a *apiHandler) exportSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
 	f := notifyq.SuppressionFilter{
-		Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel")), Category: c.Query.Get("category"),
+		Tenant:   c.Query.Get("tenant"),
+		Channel:  a.channel(c.Query.Get("channel")),
+		Category: c.Query.Get("category"),
 	}
 	err := readSuppressionType(c.Query, &f.Reason)
 	if err := cmp.Or(err, readTimeParameter(c.Query, "since", &f.Since), readTimeParameter(c.Query, "until", &f.Until)); err != nil {

@@ -26,14 +26,23 @@ const limitsExample = `{"ratePerSecond": 50, "quotas": {"EMAIL": {"daily": 10000
 func limitRoutes() []route.Route {
 	op := func(id, method, summary, description string) huma.Operation {
 		return huma.Operation{
-			OperationID: id, Method: method, Path: "/tenants/{tenant}/limits", Summary: summary, Description: description, Tags: []string{tagPolicies},
+			OperationID: id,
+			Method:      method,
+			Path:        "/tenants/{tenant}/limits",
+			Summary:     summary,
+			Description: description,
+			Tags:        []string{tagPolicies},
 		}
 	}
 	current := route.OK[api.StoredLimits]("The tenant's current limits")
 	body := route.Resource[tenantLimitsBody, api.StoredLimits](limitsExample)
 	return []route.Route{{
 		Op: huma.Operation{
-			OperationID: "list-limits", Method: http.MethodGet, Path: "/limits", Summary: "List tenant limits", Tags: []string{tagPolicies},
+			OperationID: "list-limits",
+			Method:      http.MethodGet,
+			Path:        "/limits",
+			Summary:     "List tenant limits",
+			Tags:        []string{tagPolicies},
 			Description: "Returns up to 100 tenants that have limits of their own, in name order. A tenant's key sees only its own limits.",
 		},
 		Scope:     auth.ScopeRead,
@@ -41,18 +50,35 @@ func limitRoutes() []route.Route {
 		Successes: route.OK[api.LimitsPage]("A page of limits"),
 		Serve:     listLimits,
 	}, {
-		Op:    op("get-limits", http.MethodGet, "Get a tenant's limits", "Returns the tenant's own limits, where 0 means that the default applies, and its effective limits."),
-		Scope: auth.ScopeRead, Successes: current, Problems: []int{http.StatusNotFound}, Serve: getLimits,
+		Op:        op("get-limits", http.MethodGet, "Get a tenant's limits", "Returns the tenant's own limits, where 0 means that the default applies, and its effective limits."),
+		Scope:     auth.ScopeRead,
+		Successes: current,
+		Problems:  []int{http.StatusNotFound},
+		Serve:     getLimits,
 	}, {
-		Op:    op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
-		Scope: auth.ScopeOperate, AllTenants: true, Body: body, Successes: current, Problems: []int{http.StatusConflict}, Serve: changeLimits,
+		Op:         op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
+		Scope:      auth.ScopeOperate,
+		AllTenants: true,
+		Body:       body,
+		Successes:  current,
+		Problems:   []int{http.StatusConflict},
+		Serve:      changeLimits,
 	}, {
-		Op:    op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve, so that the default applies."),
-		Scope: auth.ScopeOperate, AllTenants: true, Body: body, Successes: current, Problems: []int{http.StatusConflict}, Serve: changeLimits,
+		Op:         op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve, so that the default applies."),
+		Scope:      auth.ScopeOperate,
+		AllTenants: true,
+		Body:       body,
+		Successes:  current,
+		Problems:   []int{http.StatusConflict},
+		Serve:      changeLimits,
 	}, {
-		Op:    op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),
-		Query: []route.Parameter{reasonParameter()},
-		Scope: auth.ScopeOperate, AllTenants: true, Successes: current, Problems: []int{http.StatusConflict}, Serve: deleteLimits,
+		Op:         op("delete-limits", http.MethodDelete, "Remove a tenant's limits", "Also resumes a paused tenant."),
+		Query:      []route.Parameter{reasonParameter()},
+		Scope:      auth.ScopeOperate,
+		AllTenants: true,
+		Successes:  current,
+		Problems:   []int{http.StatusConflict},
+		Serve:      deleteLimits,
 	}}
 }
 
@@ -61,11 +87,17 @@ func defaultLimitRoutes() []route.Route {
 	one := func(verb, method, summary, description string, serve route.Serve) route.Route {
 		return route.Route{
 			Op: huma.Operation{
-				OperationID: verb + "-default-limits", Method: method, Path: "/limits/defaults", Summary: summary, Description: description,
-				Tags: []string{tagPolicies},
+				OperationID: verb + "-default-limits",
+				Method:      method,
+				Path:        "/limits/defaults",
+				Summary:     summary,
+				Description: description,
+				Tags:        []string{tagPolicies},
 			},
-			Scope: auth.ScopeOperate, AllTenants: true, Serve: serve,
-			Successes: route.OK[api.StoredLimits]("The current default limits"),
+			Scope:      auth.ScopeOperate,
+			AllTenants: true,
+			Serve:      serve,
+			Successes:  route.OK[api.StoredLimits]("The current default limits"),
 		}
 	}
 	get := one("get", http.MethodGet, "Get the default limits", "Each applies to every tenant that has no value of its own and is not exempt.", getLimits)
@@ -162,15 +194,26 @@ type tenantLimitsBody struct {
 
 func encodeLimits(l *notifyq.StoredLimits) api.StoredLimits {
 	return api.StoredLimits{
-		Tenant: l.Tenant, LimitValues: limitValues(&l.TenantLimits), Exempt: l.Exempt, Effective: new(limitValues(&l.Effective)),
-		Paused: l.Paused, PausedAt: api.At(l.PausedAt), UpdatedAt: api.At(l.UpdatedAt),
+		Tenant:      l.Tenant,
+		LimitValues: limitValues(&l.TenantLimits),
+		Exempt:      l.Exempt,
+		Effective:   new(limitValues(&l.Effective)),
+		Paused:      l.Paused,
+		PausedAt:    api.At(l.PausedAt),
+		UpdatedAt:   api.At(l.UpdatedAt),
 	}
 }
 
 func limitValues(l *notifyq.TenantLimits) api.LimitValues {
 	values := api.LimitValues{
-		RatePerSecond: l.RatePerSecond, Quotas: map[string]api.Quota{}, Backlog: l.Backlog, BacklogReserve: l.BacklogReserve,
-		HorizonSeconds: int(l.Horizon / time.Second), Weight: l.Weight, CountCopies: l.CountCopies, Caps: api.Caps(l.Caps),
+		RatePerSecond:  l.RatePerSecond,
+		Quotas:         map[string]api.Quota{},
+		Backlog:        l.Backlog,
+		BacklogReserve: l.BacklogReserve,
+		HorizonSeconds: int(l.Horizon / time.Second),
+		Weight:         l.Weight,
+		CountCopies:    l.CountCopies,
+		Caps:           api.Caps(l.Caps),
 	}
 	for channel, q := range l.Quotas {
 		values.Quotas[string(channel)] = api.Quota(q)
@@ -182,10 +225,23 @@ func limitValues(l *notifyq.TenantLimits) api.LimitValues {
 func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
 	v := limitValues(l)
 	b := tenantLimitsBody{
-		RatePerSecond: v.RatePerSecond, Quotas: v.Quotas, Backlog: v.Backlog, BacklogReserve: v.BacklogReserve,
-		HorizonSeconds: v.HorizonSeconds, Weight: v.Weight, Paused: l.Paused, CountCopies: v.CountCopies, Exempt: l.Exempt,
-		ContentBytes: v.ContentBytes, Policies: v.Policies, PausedGroups: v.PausedGroups, Redrives: v.Redrives,
-		Suppressions: v.Suppressions, WebhookEndpoints: v.WebhookEndpoints, Users: v.Users, InboxItems: v.InboxItems,
+		RatePerSecond:    v.RatePerSecond,
+		Quotas:           v.Quotas,
+		Backlog:          v.Backlog,
+		BacklogReserve:   v.BacklogReserve,
+		HorizonSeconds:   v.HorizonSeconds,
+		Weight:           v.Weight,
+		Paused:           l.Paused,
+		CountCopies:      v.CountCopies,
+		Exempt:           l.Exempt,
+		ContentBytes:     v.ContentBytes,
+		Policies:         v.Policies,
+		PausedGroups:     v.PausedGroups,
+		Redrives:         v.Redrives,
+		Suppressions:     v.Suppressions,
+		WebhookEndpoints: v.WebhookEndpoints,
+		Users:            v.Users,
+		InboxItems:       v.InboxItems,
 	}
 	if err := c.Decode(&b, stored...); err != nil {
 		return "", err
@@ -199,8 +255,14 @@ func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Chan
 	l.CountCopies = b.CountCopies
 	l.Exempt = b.Exempt
 	l.Caps = notifyq.Caps{
-		ContentBytes: b.ContentBytes, Policies: b.Policies, PausedGroups: b.PausedGroups, Redrives: b.Redrives,
-		Suppressions: b.Suppressions, WebhookEndpoints: b.WebhookEndpoints, Users: b.Users, InboxItems: b.InboxItems,
+		ContentBytes:     b.ContentBytes,
+		Policies:         b.Policies,
+		PausedGroups:     b.PausedGroups,
+		Redrives:         b.Redrives,
+		Suppressions:     b.Suppressions,
+		WebhookEndpoints: b.WebhookEndpoints,
+		Users:            b.Users,
+		InboxItems:       b.InboxItems,
 	}
 	for channel, q := range b.Quotas {
 		l.Quotas[notifyq.Channel(channel)] = notifyq.Quota(q)
@@ -266,12 +328,21 @@ func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, err
 		return route.Reply{}, err
 	}
 	page, err := c.Client.Usage(ctx, notifyq.UsageParams{
-		Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel")), From: from, To: to, Limit: limit,
-		Cursor: c.Query.Get("cursor"),
+		Tenant:  c.Query.Get("tenant"),
+		Channel: a.channel(c.Query.Get("channel")),
+		From:    from,
+		To:      to,
+		Limit:   limit,
+		Cursor:  c.Query.Get("cursor"),
 	})
 	items := make([]api.DailyUsage, len(page.Items))
 	for i, u := range page.Items {
-		items[i] = api.DailyUsage{Day: u.Day.Format(time.DateOnly), Tenant: u.Tenant, Channel: string(u.Channel), Sent: u.Sent}
+		items[i] = api.DailyUsage{
+			Day:     u.Day.Format(time.DateOnly),
+			Tenant:  u.Tenant,
+			Channel: string(u.Channel),
+			Sent:    u.Sent,
+		}
 	}
 	return route.Reply{Body: api.Usage{Items: items, NextCursor: api.Text(page.Next)}}, err
 }
@@ -289,7 +360,10 @@ func (a *apiHandler) tenantRoutes() []route.Route {
 	date := &huma.Schema{Type: huma.TypeString, Format: "date"}
 	return []route.Route{{
 		Op: huma.Operation{
-			OperationID: "list-usage", Method: http.MethodGet, Path: "/usage", Summary: "List usage",
+			OperationID: "list-usage",
+			Method:      http.MethodGet,
+			Path:        "/usage",
+			Summary:     "List usage",
 			Description: "Returns the number of sent jobs, ordered by day, tenant and channel. Jobs without a tenant are not counted.",
 			Tags:        []string{tagNotifications},
 		},
@@ -306,7 +380,11 @@ func (a *apiHandler) tenantRoutes() []route.Route {
 		Serve:     a.usage,
 	}, {
 		Op: huma.Operation{
-			OperationID: "list-tenants", Method: http.MethodGet, Path: "/tenants", Summary: "List active tenants", Tags: []string{tagPolicies},
+			OperationID: "list-tenants",
+			Method:      http.MethodGet,
+			Path:        "/tenants",
+			Summary:     "List active tenants",
+			Tags:        []string{tagPolicies},
 			Description: "Returns the tenants that have a stored job, their own limits or usage this month, in name order. " +
 				"Each has its backlog, its usage and the limits in effect. A tenant's key sees only its own tenant.",
 		},
@@ -326,14 +404,23 @@ func listTenants(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err != nil {
 		return route.Reply{}, invalidRequest("limit", "must be between 1 and 100")
 	}
-	page, next, err := c.Client.Tenants(ctx, notifyq.TenantParams{Tenant: c.Query.Get("tenant"), Limit: limit, Cursor: c.Query.Get("cursor")})
+	page, next, err := c.Client.Tenants(ctx, notifyq.TenantParams{
+		Tenant: c.Query.Get("tenant"),
+		Limit:  limit,
+		Cursor: c.Query.Get("cursor"),
+	})
 	body := api.Tenants{Items: make([]api.TenantSummary, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		t := &page[i]
 		body.Items[i] = api.TenantSummary{
-			Tenant: t.Tenant, Backlog: t.Backlog, BacklogCapped: t.BacklogCapped, Limits: encodeLimits(&t.Limits),
-			SentToday: encodeSent(t.SentToday), SentThisMonth: encodeSent(t.SentThisMonth),
-			QuotaUsedToday: encodeSent(t.QuotaUsedToday), QuotaUsedThisMonth: encodeSent(t.QuotaUsedThisMonth),
+			Tenant:             t.Tenant,
+			Backlog:            t.Backlog,
+			BacklogCapped:      t.BacklogCapped,
+			Limits:             encodeLimits(&t.Limits),
+			SentToday:          encodeSent(t.SentToday),
+			SentThisMonth:      encodeSent(t.SentThisMonth),
+			QuotaUsedToday:     encodeSent(t.QuotaUsedToday),
+			QuotaUsedThisMonth: encodeSent(t.QuotaUsedThisMonth),
 		}
 	}
 	return route.Reply{Body: body}, err
@@ -350,21 +437,31 @@ func encodeSent(sent map[notifyq.Channel]int64) map[string]int64 {
 func (a *apiHandler) purgeRoutes() []route.Route {
 	op := func(id, method, summary, description string) huma.Operation {
 		return huma.Operation{
-			OperationID: id, Method: method, Path: "/tenants/{tenant}/purge", Summary: summary, Description: description, Tags: []string{tagPolicies},
+			OperationID: id,
+			Method:      method,
+			Path:        "/tenants/{tenant}/purge",
+			Summary:     summary,
+			Description: description,
+			Tags:        []string{tagPolicies},
 		}
 	}
 	return []route.Route{{
 		Op: op("purge-tenant", http.MethodPost, "Purge a tenant",
 			"Revokes the tenant's keys and stops its jobs. Workers then permanently delete its data, except usage, the audit log and hashes "+
 				"of opt-outs. Repeating the request returns the running purge."),
-		Scope: auth.ScopeTenants, AllTenants: true, Body: reasonOnly(), Problems: []int{http.StatusNotFound, http.StatusConflict},
-		Successes: route.Status[api.Purge](http.StatusAccepted, "The running purge"),
-		Serve:     a.purgeTenant,
+		Scope:      auth.ScopeTenants,
+		AllTenants: true,
+		Body:       reasonOnly(),
+		Problems:   []int{http.StatusNotFound, http.StatusConflict},
+		Successes:  route.Status[api.Purge](http.StatusAccepted, "The running purge"),
+		Serve:      a.purgeTenant,
 	}, {
-		Op:    op("get-purge", http.MethodGet, "Get a tenant's purge", "Returns the progress of the tenant's latest purge."),
-		Scope: auth.ScopeTenants, AllTenants: true, Problems: []int{http.StatusNotFound},
-		Successes: route.OK[api.Purge]("The purge"),
-		Serve:     getPurge,
+		Op:         op("get-purge", http.MethodGet, "Get a tenant's purge", "Returns the progress of the tenant's latest purge."),
+		Scope:      auth.ScopeTenants,
+		AllTenants: true,
+		Problems:   []int{http.StatusNotFound},
+		Successes:  route.OK[api.Purge]("The purge"),
+		Serve:      getPurge,
 	}}
 }
 
@@ -383,7 +480,13 @@ func getPurge(ctx context.Context, c *route.Call) (route.Reply, error) {
 }
 
 func encodePurge(p notifyq.Purge) api.Purge {
-	body := api.Purge{Tenant: p.Tenant, State: api.PurgeDone, Jobs: p.Jobs, StartedAt: api.At(p.StartedAt), FinishedAt: api.At(p.FinishedAt)}
+	body := api.Purge{
+		Tenant:     p.Tenant,
+		State:      api.PurgeDone,
+		Jobs:       p.Jobs,
+		StartedAt:  api.At(p.StartedAt),
+		FinishedAt: api.At(p.FinishedAt),
+	}
 	if p.FinishedAt.IsZero() {
 		body.State = api.PurgeRunning
 	}

@@ -43,11 +43,19 @@ var (
 
 // attachmentMembers maps each accepted member, including the spellings of common mail libraries, to its standard name.
 var attachmentMembers = map[string]string{
-	"name": "name", "filename": "name", "fileName": "name",
-	"type": "type", "contentType": "type", "content_type": "type",
-	"contentId": "contentId", "content_id": "contentId", "cid": "contentId",
-	"disposition": "disposition", "contentDisposition": "disposition",
-	"content": "content", "encoding": "encoding",
+	"name":               "name",
+	"filename":           "name",
+	"fileName":           "name",
+	"type":               "type",
+	"contentType":        "type",
+	"content_type":       "type",
+	"contentId":          "contentId",
+	"content_id":         "contentId",
+	"cid":                "contentId",
+	"disposition":        "disposition",
+	"contentDisposition": "disposition",
+	"content":            "content",
+	"encoding":           "encoding",
 }
 
 func parseAttachments(array []byte) ([]Attachment, error) {

@@ -19,9 +19,21 @@ var headerName = lazyregexp.New(`^[A-Za-z][A-Za-z0-9-]{0,59}$`)
 
 // reservedHeaders are set by the provider or by mail servers.
 var reservedHeaders = map[string]bool{
-	"Auto-Submitted": true, "Authentication-Results": true, "Bcc": true, "Cc": true, "Date": true, "Dkim-Signature": true,
-	"From": true, "Message-Id": true, "Mime-Version": true, "Received": true, "Reply-To": true, "Return-Path": true,
-	"Sender": true, "Subject": true, "To": true,
+	"Auto-Submitted":         true,
+	"Authentication-Results": true,
+	"Bcc":                    true,
+	"Cc":                     true,
+	"Date":                   true,
+	"Dkim-Signature":         true,
+	"From":                   true,
+	"Message-Id":             true,
+	"Mime-Version":           true,
+	"Received":               true,
+	"Reply-To":               true,
+	"Return-Path":            true,
+	"Sender":                 true,
+	"Subject":                true,
+	"To":                     true,
 }
 
 func parseHeaders(raw []byte) (map[string]string, error) {

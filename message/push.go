@@ -64,7 +64,12 @@ func ParsePush(payload json.RawMessage) (Push, error) {
 	var p Push
 	var text string
 	texts := map[string]*string{"title": &p.Title, "body": &p.Body, "text": &text, "collapseId": &p.CollapseID}
-	objects := map[string]*json.RawMessage{"subscription": &p.Subscription, "fcm": &p.FCM, "apns": &p.APNs, "webpush": &p.WebPush}
+	objects := map[string]*json.RawMessage{
+		"subscription": &p.Subscription,
+		"fcm":          &p.FCM,
+		"apns":         &p.APNs,
+		"webpush":      &p.WebPush,
+	}
 	err := parsePayload(payload, func(name string, value []byte) (err error) {
 		switch {
 		case texts[name] != nil:

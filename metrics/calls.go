@@ -13,7 +13,8 @@ import (
 
 func newCallDurations() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "notifyq_provider_call_duration_seconds", Help: "Duration of provider calls, including failed calls.",
+		Name:    "notifyq_provider_call_duration_seconds",
+		Help:    "Duration of provider calls, including failed calls.",
 		Buckets: []float64{.01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300},
 	}, []string{"channel"})
 }

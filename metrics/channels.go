@@ -10,8 +10,18 @@ import (
 type channelCollector struct {
 	sampler *sampler.Sampler
 
-	paused, circuitOpen, due, oldestDue, oldestReady, limited, workers, holds *prometheus.Desc
-	bounceRatio, complaintRatio, reports, budget                              *prometheus.Desc
+	paused         *prometheus.Desc
+	circuitOpen    *prometheus.Desc
+	due            *prometheus.Desc
+	oldestDue      *prometheus.Desc
+	oldestReady    *prometheus.Desc
+	limited        *prometheus.Desc
+	workers        *prometheus.Desc
+	holds          *prometheus.Desc
+	bounceRatio    *prometheus.Desc
+	complaintRatio *prometheus.Desc
+	reports        *prometheus.Desc
+	budget         *prometheus.Desc
 }
 
 func newChannelCollector(s *sampler.Sampler) *channelCollector {

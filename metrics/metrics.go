@@ -61,8 +61,11 @@ func New(cfg Config) (*Collector, error) {
 		return nil, errors.New("metrics: Client is required")
 	}
 	c := &Collector{
-		sampler: sampler.For(cfg.Client, cfg.Logger), running: &running{}, requests: newRequests(), calls: newCallDurations(),
-		skipped: newSkippedReports(),
+		sampler:  sampler.For(cfg.Client, cfg.Logger),
+		running:  &running{},
+		requests: newRequests(),
+		calls:    newCallDurations(),
+		skipped:  newSkippedReports(),
 	}
 	_, c.shared = cfg.Client.(*sampler.Sampler)
 	c.parts = []prometheus.Collector{

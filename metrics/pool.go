@@ -9,7 +9,12 @@ import (
 type poolCollector struct {
 	pool *pgxpool.Pool
 
-	connections, most, acquired, waited, wait, cancelled *prometheus.Desc
+	connections *prometheus.Desc
+	most        *prometheus.Desc
+	acquired    *prometheus.Desc
+	waited      *prometheus.Desc
+	wait        *prometheus.Desc
+	cancelled   *prometheus.Desc
 }
 
 func newPoolCollector(pool *pgxpool.Pool) *poolCollector {

@@ -12,8 +12,12 @@ import (
 
 // statusLabels are the values of the status label, in Prometheus style.
 var statusLabels = map[notifyq.Status]string{
-	notifyq.StatusPending: "pending", notifyq.StatusProcessing: "processing", notifyq.StatusSent: "sent",
-	notifyq.StatusFailed: "failed", notifyq.StatusDeadLettered: "dead_lettered", notifyq.StatusCancelled: "cancelled",
+	notifyq.StatusPending:      "pending",
+	notifyq.StatusProcessing:   "processing",
+	notifyq.StatusSent:         "sent",
+	notifyq.StatusFailed:       "failed",
+	notifyq.StatusDeadLettered: "dead_lettered",
+	notifyq.StatusCancelled:    "cancelled",
 }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -31,7 +35,8 @@ func counter(d *prometheus.Desc, v float64, labels ...string) prometheus.Metric 
 
 func buildInfo(binary, version string) prometheus.Collector {
 	g := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "notifyq_build_info", Help: "Always 1. The labels identify the binary, which defaults to embedded in your own service, and its notifyq and Go versions.",
+		Name:        "notifyq_build_info",
+		Help:        "Always 1. The labels identify the binary, which defaults to embedded in your own service, and its notifyq and Go versions.",
 		ConstLabels: prometheus.Labels{"binary": binary, "version": version, "goversion": runtime.Version()},
 	})
 	g.Set(1)
@@ -42,9 +47,19 @@ func buildInfo(binary, version string) prometheus.Collector {
 type queueCollector struct {
 	sampler *sampler.Sampler
 
-	jobs, lag, estimated, deadRows, snapshotAge   *prometheus.Desc
-	events, oldestPending, oldestDue, failing     *prometheus.Desc
-	disabledEndpoints, age, duration, failedCount *prometheus.Desc
+	jobs              *prometheus.Desc
+	lag               *prometheus.Desc
+	estimated         *prometheus.Desc
+	deadRows          *prometheus.Desc
+	snapshotAge       *prometheus.Desc
+	events            *prometheus.Desc
+	oldestPending     *prometheus.Desc
+	oldestDue         *prometheus.Desc
+	failing           *prometheus.Desc
+	disabledEndpoints *prometheus.Desc
+	age               *prometheus.Desc
+	duration          *prometheus.Desc
+	failedCount       *prometheus.Desc
 }
 
 func newQueueCollector(s *sampler.Sampler) *queueCollector {

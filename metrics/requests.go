@@ -22,10 +22,12 @@ type requests struct {
 func newRequests() *requests {
 	return &requests{
 		total: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "notifyq_http_requests_total", Help: "HTTP requests by method, route and status code. Unknown and disabled routes count as other.",
+			Name: "notifyq_http_requests_total",
+			Help: "HTTP requests by method, route and status code. Unknown and disabled routes count as other.",
 		}, []string{"method", "route", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "notifyq_http_request_duration_seconds", Help: "Duration of HTTP requests, excluding redirects, client errors and /me/stream.",
+			Name:    "notifyq_http_request_duration_seconds",
+			Help:    "Duration of HTTP requests, excluding redirects, client errors and /me/stream.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		}, []string{"method", "route"}),
 	}

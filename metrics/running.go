@@ -84,7 +84,8 @@ func (r *running) totals() *totals {
 // totals combines the statistics of several members.
 type totals struct {
 	notifyq.WorkerStats
-	hasWorker, hasRelay bool
+	hasWorker bool
+	hasRelay  bool
 }
 
 func (t *totals) addCounters(s *notifyq.WorkerStats) {

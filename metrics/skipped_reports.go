@@ -4,7 +4,8 @@ import "github.com/prometheus/client_golang/prometheus"
 
 func newSkippedReports() *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "notifyq_reports_skipped_total", Help: "Vendor events that were acknowledged but not stored, such as unknown event types.",
+		Name: "notifyq_reports_skipped_total",
+		Help: "Vendor events that were acknowledged but not stored, such as unknown event types.",
 	}, []string{"provider"})
 }
 

@@ -12,10 +12,21 @@ import (
 type workerCollector struct {
 	running *running
 
-	claimed, outcomes, recovered, jobs, polled, draining, circuitOpen *prometheus.Desc
-	deliveries, late, isolated                                        *prometheus.Desc
-	tenantWebhooks                                                    *prometheus.Desc
-	relayClaimed, relayEvents, relaySending, relayPolled              *prometheus.Desc
+	claimed        *prometheus.Desc
+	outcomes       *prometheus.Desc
+	recovered      *prometheus.Desc
+	jobs           *prometheus.Desc
+	polled         *prometheus.Desc
+	draining       *prometheus.Desc
+	circuitOpen    *prometheus.Desc
+	deliveries     *prometheus.Desc
+	late           *prometheus.Desc
+	isolated       *prometheus.Desc
+	tenantWebhooks *prometheus.Desc
+	relayClaimed   *prometheus.Desc
+	relayEvents    *prometheus.Desc
+	relaySending   *prometheus.Desc
+	relayPolled    *prometheus.Desc
 }
 
 func newWorkerCollector(running *running) *workerCollector {
@@ -72,8 +83,14 @@ func (c *workerCollector) Collect(to chan<- prometheus.Metric) {
 func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.WorkerStats) {
 	to <- counter(c.claimed, float64(s.Claimed))
 	for outcome, n := range map[string]int64{
-		"sent": s.Sent, "retried": s.Retried, "failed": s.Failed, "dead_lettered": s.DeadLettered, "released": s.Released,
-		"deferred": s.Deferred, "lease_lost": s.LeaseLost, "suppressed": s.Suppressed,
+		"sent":          s.Sent,
+		"retried":       s.Retried,
+		"failed":        s.Failed,
+		"dead_lettered": s.DeadLettered,
+		"released":      s.Released,
+		"deferred":      s.Deferred,
+		"lease_lost":    s.LeaseLost,
+		"suppressed":    s.Suppressed,
 	} {
 		to <- counter(c.outcomes, float64(n), outcome)
 	}
@@ -87,7 +104,12 @@ func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.
 		to <- gauge(c.circuitOpen, truth(circuitOpen), string(channel))
 	}
 	for channel, d := range s.Deliveries {
-		for outcome, n := range map[string]int64{"sent": d.Sent, "retried": d.Retried, "failed": d.Failed, "dead_lettered": d.DeadLettered} {
+		for outcome, n := range map[string]int64{
+			"sent":          d.Sent,
+			"retried":       d.Retried,
+			"failed":        d.Failed,
+			"dead_lettered": d.DeadLettered,
+		} {
 			to <- counter(c.deliveries, float64(n), string(channel), outcome)
 		}
 		to <- counter(c.late, d.LateSeconds, string(channel))
@@ -108,7 +130,11 @@ func (c *workerCollector) collectRelay(to chan<- prometheus.Metric, r *notifyq.R
 
 func collectRelayOutcomes(to chan<- prometheus.Metric, desc *prometheus.Desc, r *notifyq.RelayStats) {
 	for outcome, n := range map[string]int64{
-		"published": r.Published, "failed": r.Failed, "parked": r.Parked, "released": r.Released, "lease_lost": r.LeaseLost,
+		"published":  r.Published,
+		"failed":     r.Failed,
+		"parked":     r.Parked,
+		"released":   r.Released,
+		"lease_lost": r.LeaseLost,
 	} {
 		to <- counter(desc, float64(n), outcome)
 	}

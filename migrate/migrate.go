@@ -53,7 +53,8 @@ type Options struct {
 
 // Result holds the schema version before and after [Up]. The two are equal if no migration ran.
 type Result struct {
-	From, To int
+	From int
+	To   int
 }
 
 var (

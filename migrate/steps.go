@@ -36,8 +36,9 @@ var (
 
 // step is an idempotent part of a migration. If alone is set, it holds the statements to send separately.
 type step struct {
-	what, sql string
-	alone     []string
+	what  string
+	sql   string
+	alone []string
 }
 
 // stepsOf splits a migration at its step markers. A migration without markers is a single step.

@@ -97,7 +97,11 @@ func checkBatchFailures(tr batchTrial) {
 	}
 	tr.Behave(Away)
 	expect(tr.ctx, "unavailable service", tr.batch(3), notifyq.IsNotSent, 0)
-	for b, is := range map[Behaviour]func(error) bool{Defers: isDeferred, Bars: notifyq.IsMisconfigured, Cuts: notifyq.IsAmbiguous} {
+	for b, is := range map[Behaviour]func(error) bool{
+		Defers: isDeferred,
+		Bars:   notifyq.IsMisconfigured,
+		Cuts:   notifyq.IsAmbiguous,
+	} {
 		if tr.Behave(b) {
 			expect(tr.ctx, "behaviour "+b.String(), tr.batch(3), is, 1)
 		}

@@ -16,7 +16,9 @@ func checkProviderResponses(tr *providerTrial) {
 	}
 	for b, is := range map[Behaviour]func(error) bool{
 		Accepts: func(err error) bool { return err == nil },
-		Rejects: notifyq.IsPermanent, Defers: notifyq.IsTransient, Bars: notifyq.IsMisconfigured,
+		Rejects: notifyq.IsPermanent,
+		Defers:  notifyq.IsTransient,
+		Bars:    notifyq.IsMisconfigured,
 	} {
 		responses := h.Variants[b]
 		if h.Answers[b].Code != "" {

@@ -141,7 +141,9 @@ func (h *httpHarness) respondWith(b Behaviour, response HTTPAnswer) {
 
 func (h *httpHarness) serve(ln net.Listener) {
 	server := &http.Server{
-		Handler: http.HandlerFunc(h.serveHTTP), ErrorLog: log.New(io.Discard, "", 0), ReadHeaderTimeout: time.Minute,
+		Handler:           http.HandlerFunc(h.serveHTTP),
+		ErrorLog:          log.New(io.Discard, "", 0),
+		ReadHeaderTimeout: time.Minute,
 	}
 	done := make(chan struct{})
 	h.mu.Lock()

@@ -95,9 +95,10 @@ func checkCancelled(tr *trial) {
 	ended, end := context.WithCancel(tr.ctx)
 	end()
 	for _, c := range []struct {
-		what         string
-		before, then Behaviour
-		wait         context.Context // nil for one that does not end
+		what   string
+		before Behaviour
+		then   Behaviour
+		wait   context.Context // nil for one that does not end
 	}{
 		{"a context cancelled after Start", Silent, Silent, nil},
 		{"a context cancelled after Start", Silent, Accepts, nil},

@@ -32,8 +32,12 @@ type limits struct {
 
 func patient() limits {
 	return limits{
-		start: 5 * time.Second, late: 5 * time.Second, accept: 30 * time.Second,
-		silence: 500 * time.Millisecond, unavailable: 2 * time.Second, recover: 30 * time.Second,
+		start:       5 * time.Second,
+		late:        5 * time.Second,
+		accept:      30 * time.Second,
+		silence:     500 * time.Millisecond,
+		unavailable: 2 * time.Second,
+		recover:     30 * time.Second,
 	}
 }
 
@@ -79,7 +83,13 @@ func newEvent(topic, key string, body []byte) event {
 	now := time.Now()
 	return event{
 		Event: notifyq.Event{
-			ID: uuid.New(), Topic: topic, Key: key, Body: bytes.Clone(body), CreatedAt: now, Attempt: 1, AttemptedAt: now,
+			ID:          uuid.New(),
+			Topic:       topic,
+			Key:         key,
+			Body:        bytes.Clone(body),
+			CreatedAt:   now,
+			Attempt:     1,
+			AttemptedAt: now,
 		},
 		want: body,
 	}

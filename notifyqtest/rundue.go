@@ -63,8 +63,12 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 		return fmt.Errorf("notifyqtest: read the time: %w", err)
 	}
 	testmode.Set(&cfg, testmode.Options{
-		Advanced: advanced, Retry: skipBackoff(cfg.Retry), DisableBreaker: true, DisableHeartbeat: true, DisableWaitlists: true,
-		QuickHook: time.Hour,
+		Advanced:         advanced,
+		Retry:            skipBackoff(cfg.Retry),
+		DisableBreaker:   true,
+		DisableHeartbeat: true,
+		DisableWaitlists: true,
+		QuickHook:        time.Hour,
 	})
 	worker, err := notifyq.NewWorker(pool, cfg)
 	if err != nil {

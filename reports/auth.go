@@ -73,8 +73,9 @@ type authLog struct {
 }
 
 type authState struct {
-	authenticAt, writtenAt time.Time
-	rejected               bool // according to the last write
+	authenticAt time.Time
+	writtenAt   time.Time
+	rejected    bool // according to the last write
 }
 
 // due notes a request and reports whether to record it. A rejection is ended at once, and otherwise once a minute, because

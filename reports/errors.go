@@ -12,8 +12,9 @@ import (
 
 // statusError is an error with its HTTP response. The text never contains request data.
 type statusError struct {
-	status     int
-	code, text string
+	status int
+	code   string
+	text   string
 }
 
 func (e *statusError) Error() string { return e.text }
@@ -51,13 +52,17 @@ func inRequest(err error, positions []int) error {
 
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	p := httpserver.Problem{
-		Status: http.StatusServiceUnavailable, Code: "database_unavailable", Detail: "The reports could not be stored. Retry the request.",
+		Status: http.StatusServiceUnavailable,
+		Code:   "database_unavailable",
+		Detail: "The reports could not be stored. Retry the request.",
 	}
 	if e, ok := errors.AsType[*statusError](err); ok {
 		p = httpserver.Problem{Status: e.status, Code: e.code, Detail: strings.ToUpper(e.text[:1]) + e.text[1:] + "."}
 	} else if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		p = httpserver.Problem{
-			Status: http.StatusBadRequest, Code: "invalid_request", Detail: "The request is invalid.",
+			Status: http.StatusBadRequest,
+			Code:   "invalid_request",
+			Detail: "The request is invalid.",
 			Errors: []httpserver.FieldError{{Field: e.Field, Rule: e.Rule}},
 		}
 	}

@@ -22,7 +22,11 @@ const maxSuppressSeconds = int(notifyq.Horizon / time.Second)
 type generic struct{ channels []notifyq.Channel }
 
 func (c Config) newGeneric(tokens []string) (source, error) {
-	return source{maxBytes: maxBodyBytes, tokens: tokens, parse: generic{slices.Clone(c.Channels)}.parse}, checkSecrets(tokens)
+	return source{
+		maxBytes: maxBodyBytes,
+		tokens:   tokens,
+		parse:    generic{slices.Clone(c.Channels)}.parse,
+	}, checkSecrets(tokens)
 }
 
 // parse reads one report or an array of them. It rejects unknown fields, because a misspelled address field would
@@ -54,9 +58,18 @@ func (g generic) report(path string, object []byte) (r notifyq.Report, err error
 	}
 	var kind, job, at, seconds string
 	members := map[string]*string{
-		"kind": &kind, "jobId": &job, "providerId": &r.ProviderID, "address": &r.Address, "channel": (*string)(&r.Channel),
-		"eventId": &r.EventID, "at": &at, "code": &r.Code, "detail": &r.Detail, "suppressForSeconds": &seconds,
-		"provider": &r.Provider, "list": &r.List,
+		"kind":               &kind,
+		"jobId":              &job,
+		"providerId":         &r.ProviderID,
+		"address":            &r.Address,
+		"channel":            (*string)(&r.Channel),
+		"eventId":            &r.EventID,
+		"at":                 &at,
+		"code":               &r.Code,
+		"detail":             &r.Detail,
+		"suppressForSeconds": &seconds,
+		"provider":           &r.Provider,
+		"list":               &r.List,
 	}
 	for name, raw := range strictjson.Members(object) {
 		if members[name] == nil {

@@ -71,9 +71,11 @@ func newSMTP(tokens []string) (source, error) {
 
 // mailReport holds the parts of a report.
 type mailReport struct {
-	header, original fields
-	status, feedback string
-	text, html       string // the first part, which is meant for people
+	header     fields
+	original   fields
+	status     string
+	feedback   string
+	text, html string // the first part, which is meant for people
 }
 
 func parseMail(data []byte) ([]notifyq.Report, error) {
@@ -91,7 +93,10 @@ func parseMail(data []byte) ([]notifyq.Report, error) {
 		m.original = notice.original
 	}
 	common := notifyq.Report{
-		Provider: "smtp", Channel: notifyq.ChannelEmail, Unauthenticated: true, JobID: m.job(),
+		Provider:        "smtp",
+		Channel:         notifyq.ChannelEmail,
+		Unauthenticated: true,
+		JobID:           m.job(),
 		// The hash limits the length, and identifies a report without a Message-ID.
 		EventID: fmt.Sprintf("%.16x", sha256.Sum256([]byte(cmp.Or(m.header["message-id"], m.status+m.feedback, message.body)))),
 	}
@@ -220,7 +225,11 @@ func recipientGroups(status string) (groups []fields) {
 // recipientStatus converts the fields about one recipient, and what the rest of the mail says about it.
 func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []notifyq.Report {
 	original, final := statusAddress(group["original-recipient"]), statusAddress(group["final-recipient"])
-	f := bounce.Failure{Status: group["status"], Diagnostic: cmp.Or(group["diagnostic-code"], listed.diagnostic), Server: group["remote-mta"]}
+	f := bounce.Failure{
+		Status:     group["status"],
+		Diagnostic: cmp.Or(group["diagnostic-code"], listed.diagnostic),
+		Server:     group["remote-mta"],
+	}
 	describe(&r, f)
 	switch group.word("action") {
 	case "failed", "expired":

@@ -35,8 +35,9 @@ type notice struct {
 
 // listedFailure is what a notice says about one recipient.
 type listedFailure struct {
-	address, diagnostic string
-	behindAlias         bool // what failed is a destination that the address forwards to
+	address     string
+	diagnostic  string
+	behindAlias bool // what failed is a destination that the address forwards to
 }
 
 // parseNotice returns an empty notice unless a mail server wrote the text. People and automatic replies quote bounces too.

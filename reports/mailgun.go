@@ -78,19 +78,25 @@ func (v *mailgun) bind(token string, e mailgunEvent) bool {
 }
 
 type mailgunEvent struct {
-	ID, Event, Severity, Reason, Recipient string
-	Timestamp                              scalar
-	Variables                              tags `json:"user-variables"`
-	Reject                                 struct{ Reason string }
-	Message                                struct {
+	ID        string
+	Event     string
+	Severity  string
+	Reason    string
+	Recipient string
+	Timestamp scalar
+	Variables tags `json:"user-variables"`
+	Reject    struct{ Reason string }
+	Message   struct {
 		Headers struct {
 			MessageID string `json:"message-id"`
 			To        string
 		}
 	}
 	Status struct {
-		Code, Message, Description scalar
-		EnhancedCode               scalar `json:"enhanced-code"`
+		Code         scalar
+		Message      scalar
+		Description  scalar
+		EnhancedCode scalar `json:"enhanced-code"`
 	} `json:"delivery-status"`
 }
 
@@ -103,7 +109,11 @@ func (e *mailgunEvent) rejectedRecipient() string {
 }
 
 func (e *mailgunEvent) report() notifyq.Report {
-	r := notifyq.Report{JobID: e.Variables.job, ProviderID: strings.Trim(e.Message.Headers.MessageID, "<>"), At: eventTime(string(e.Timestamp))}
+	r := notifyq.Report{
+		JobID:      e.Variables.job,
+		ProviderID: strings.Trim(e.Message.Headers.MessageID, "<>"),
+		At:         eventTime(string(e.Timestamp)),
+	}
 	r.EventID = r.At.Format(time.DateOnly) + "/" + e.ID // IDs are unique only within a day
 	switch e.Event {
 	case "accepted":

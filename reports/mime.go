@@ -106,9 +106,25 @@ var (
 	htmlTag    = lazyRegexp(`(?i)<(/?[a-z][a-z\d:]*|!doctype)(\s[^<>]*|/)?>`) // but not an address in angle brackets
 
 	htmlBreaks = map[string]string{
-		"br": "\n", "/div": "\n", "/tr": "\n", "/li": "\n", "/dt": "\n", "/dd": "\n", "/td": " ", "/th": " ", "hr": "\n\n___\n\n",
-		"p": "\n\n", "/p": "\n\n", "pre": "\n\n", "/pre": "\n\n", "table": "\n\n", "/table": "\n\n",
-		"/h1": "\n\n", "/h2": "\n\n", "/h3": "\n\n", "/h4": "\n\n",
+		"br":     "\n",
+		"/div":   "\n",
+		"/tr":    "\n",
+		"/li":    "\n",
+		"/dt":    "\n",
+		"/dd":    "\n",
+		"/td":    " ",
+		"/th":    " ",
+		"hr":     "\n\n___\n\n",
+		"p":      "\n\n",
+		"/p":     "\n\n",
+		"pre":    "\n\n",
+		"/pre":   "\n\n",
+		"table":  "\n\n",
+		"/table": "\n\n",
+		"/h1":    "\n\n",
+		"/h2":    "\n\n",
+		"/h3":    "\n\n",
+		"/h4":    "\n\n",
 	}
 	whitespace = lazyRegexp(`\s+`)
 )

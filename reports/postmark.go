@@ -11,25 +11,41 @@ import (
 )
 
 func newPostmark(tokens []string) (source, error) {
-	s := source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, tokens: tokens, dropsUnauthorized: true, parse: parsePostmark}
+	s := source{
+		channel:           notifyq.ChannelEmail,
+		maxBytes:          maxBodyBytes,
+		tokens:            tokens,
+		dropsUnauthorized: true,
+		parse:             parsePostmark,
+	}
 	return s, checkSecrets(tokens)
 }
 
 type postmarkEvent struct {
-	ID                                scalar // only in bounces and complaints
-	RecordType, Type, MessageID       string
-	Email, Recipient, Details         string
-	DeliveredAt, BouncedAt, ChangedAt string
-	SuppressSending                   *bool
-	SuppressionReason                 string
-	ServerID, MessageStream           scalar
-	Metadata                          tags
+	ID                scalar // only in bounces and complaints
+	RecordType        string
+	Type              string
+	MessageID         string
+	Email             string
+	Recipient         string
+	Details           string
+	DeliveredAt       string
+	BouncedAt         string
+	ChangedAt         string
+	SuppressSending   *bool
+	SuppressionReason string
+	ServerID          scalar
+	MessageStream     scalar
+	Metadata          tags
 }
 
 func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 	e, err := decode[postmarkEvent](req.body)
 	r := notifyq.Report{
-		EventID: string(e.ID), JobID: e.Metadata.job, ProviderID: e.MessageID, At: eventTime(cmp.Or(e.DeliveredAt, e.BouncedAt, e.ChangedAt)),
+		EventID:    string(e.ID),
+		JobID:      e.Metadata.job,
+		ProviderID: e.MessageID,
+		At:         eventTime(cmp.Or(e.DeliveredAt, e.BouncedAt, e.ChangedAt)),
 	}
 	switch e.RecordType {
 	case "":

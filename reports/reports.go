@@ -90,13 +90,19 @@ func New(cfg Config) (http.Handler, error) {
 		return nil, invalid("Client", "is required")
 	}
 	h := &handler{
-		client: cfg.Client, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), onSkip: cfg.OnSkip, now: time.Now,
-		sources: map[string]source{}, memory: quota.New(httpserver.OwnMemoryBytes), auth: authLog{providers: map[string]authState{}},
+		client:  cfg.Client,
+		log:     cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+		onSkip:  cfg.OnSkip,
+		now:     time.Now,
+		sources: map[string]source{},
+		memory:  quota.New(httpserver.OwnMemoryBytes),
+		auth:    authLog{providers: map[string]authState{}},
 	}
 	for _, p := range []struct {
-		name, field string
-		secrets     []string
-		build       func(secrets []string) (source, error)
+		name    string
+		field   string
+		secrets []string
+		build   func(secrets []string) (source, error)
 	}{
 		{"ses", "SESTopics", cfg.SESTopics, cfg.newSES},
 		{"resend", "ResendSecrets", cfg.ResendSecrets, newResend},

@@ -27,7 +27,12 @@ func newResend(secrets []string) (source, error) {
 
 func (v resend) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 	header := func(name string) string { return cmp.Or(r.header.Get("Svix-"+name), r.header.Get("Webhook-"+name)) }
-	m := signature.Message{ID: header("Id"), Timestamp: header("Timestamp"), Signatures: header("Signature"), Body: r.body}
+	m := signature.Message{
+		ID:         header("Id"),
+		Timestamp:  header("Timestamp"),
+		Signatures: header("Signature"),
+		Body:       r.body,
+	}
 	if err := signature.Verify(v.keys, m, r.now, notifyq.DefaultWebhookTolerance); err != nil {
 		if broken, ok := errors.AsType[*signature.HeaderError](err); ok { // Resend has other names for the headers
 			return nil, unauthorized("the header svix-" + strings.TrimPrefix(broken.Header, "webhook-") + " " + broken.Rule)
@@ -55,8 +60,10 @@ type resendEvent struct {
 		To      []string
 		Tags    tags
 		Bounce  struct {
-			Type, SubType, Message string
-			DiagnosticCode         []string
+			Type           string
+			SubType        string
+			Message        string
+			DiagnosticCode []string
 		}
 		Failed     struct{ Reason string }
 		Suppressed struct{ Type, Message string }
@@ -88,8 +95,13 @@ func (e *resendEvent) kind() notifyq.ReportKind {
 func (e *resendEvent) reports(id string) []notifyq.Report {
 	d := &e.Data
 	r := notifyq.Report{
-		Kind: e.kind(), EventID: id, JobID: d.Tags.job, ProviderID: d.EmailID, At: eventTime(e.CreatedAt),
-		Code: cmp.Or(d.Bounce.SubType, d.Suppressed.Type), Detail: cmp.Or(d.Bounce.Message, d.Failed.Reason, d.Suppressed.Message),
+		Kind:       e.kind(),
+		EventID:    id,
+		JobID:      d.Tags.job,
+		ProviderID: d.EmailID,
+		At:         eventTime(e.CreatedAt),
+		Code:       cmp.Or(d.Bounce.SubType, d.Suppressed.Type),
+		Detail:     cmp.Or(d.Bounce.Message, d.Failed.Reason, d.Suppressed.Message),
 	}
 	r.MayBeOptOut = r.Kind == notifyq.ReportDropped && e.Type != "email.failed" // its list holds complaints too
 	f := bounce.Failure{Diagnostic: strings.Join(d.Bounce.DiagnosticCode, " ")}

@@ -74,7 +74,11 @@ func (v sendGrid) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 type sendGridEvent map[string]scalar
 
 func (e sendGridEvent) report() notifyq.Report {
-	r := notifyq.Report{EventID: string(e["sg_event_id"]), JobID: jobID(string(e[jobTag])), At: eventTime(string(e["timestamp"]))}
+	r := notifyq.Report{
+		EventID: string(e["sg_event_id"]),
+		JobID:   jobID(string(e[jobTag])),
+		At:      eventTime(string(e["timestamp"])),
+	}
 	r.ProviderID, _, _ = strings.Cut(string(e["sg_message_id"]), ".") // the rest names SendGrid's server
 	f := bounce.Failure{Status: string(e["status"]), Diagnostic: string(cmp.Or(e["reason"], e["response"]))}
 	switch e["event"] {

@@ -36,27 +36,33 @@ func (c Config) newSES(topics []string) (source, error) {
 
 // sesEvent is a configuration set's event, or an identity's notification, which has no tags.
 type sesEvent struct {
-	EventType, NotificationType string
-	Mail                        struct {
+	EventType        string
+	NotificationType string
+	Mail             struct {
 		MessageID   string
 		Destination []string
 		Tags        struct{ Notifyq [1]string }
 	}
 	Bounce struct {
-		Timestamp, BounceType, BounceSubType string
-		BouncedRecipients                    []sesRecipient
+		Timestamp         string
+		BounceType        string
+		BounceSubType     string
+		BouncedRecipients []sesRecipient
 	}
 	Complaint struct {
-		Timestamp, ComplaintFeedbackType, ComplaintSubType string
-		ComplainedRecipients                               []sesRecipient
+		Timestamp             string
+		ComplaintFeedbackType string
+		ComplaintSubType      string
+		ComplainedRecipients  []sesRecipient
 	}
 	Delivery struct {
 		Timestamp  string
 		Recipients []string
 	}
 	DeliveryDelay struct {
-		Timestamp, DelayType string
-		DelayedRecipients    []sesRecipient
+		Timestamp         string
+		DelayType         string
+		DelayedRecipients []sesRecipient
 	}
 	Reject       struct{ Reason string }
 	Failure      struct{ ErrorMessage string }
@@ -71,8 +77,10 @@ type sesRecipient struct{ EmailAddress, Status, DiagnosticCode string }
 
 func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 	r := notifyq.Report{
-		EventID: m.MessageID, JobID: jobID(e.Mail.Tags.Notifyq[0]), ProviderID: e.Mail.MessageID,
-		At: eventTime(cmp.Or(e.Bounce.Timestamp, e.Complaint.Timestamp, e.Delivery.Timestamp, e.DeliveryDelay.Timestamp, m.Timestamp)),
+		EventID:    m.MessageID,
+		JobID:      jobID(e.Mail.Tags.Notifyq[0]),
+		ProviderID: e.Mail.MessageID,
+		At:         eventTime(cmp.Or(e.Bounce.Timestamp, e.Complaint.Timestamp, e.Delivery.Timestamp, e.DeliveryDelay.Timestamp, m.Timestamp)),
 	}
 	switch cmp.Or(e.EventType, e.NotificationType) {
 	case "Send":

@@ -36,10 +36,17 @@ var (
 
 // snsMessage is the envelope that Amazon SNS posts.
 type snsMessage struct {
-	Type, MessageID, TopicARN, Message, Timestamp string
-	Subject                                       *string
-	SubscribeURL, Token                           string
-	Signature, SignatureVersion, SigningCertURL   string
+	Type             string
+	MessageID        string
+	TopicARN         string
+	Message          string
+	Timestamp        string
+	Subject          *string
+	SubscribeURL     string
+	Token            string
+	Signature        string
+	SignatureVersion string
+	SigningCertURL   string
 }
 
 // digest hashes the signed fields in the order that SNS specifies.

@@ -27,7 +27,12 @@ func (c Config) newTwilio(tokens []string) (source, error) {
 	port := ":" + cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
 	origin := u.Scheme + "://" + strings.TrimSuffix(u.Host, port)
 	v := twilio{tokens, []string{origin + u.EscapedPath(), origin + port + u.EscapedPath()}}
-	return source{channel: notifyq.ChannelSMS, maxBytes: maxFormBytes, twiML: true, parse: v.parse}, checkSecrets(tokens)
+	return source{
+		channel:  notifyq.ChannelSMS,
+		maxBytes: maxFormBytes,
+		twiML:    true,
+		parse:    v.parse,
+	}, checkSecrets(tokens)
 }
 
 func (v twilio) verify(r *request, form url.Values) bool {
@@ -61,8 +66,12 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 	}
 	query, _ := url.ParseQuery(req.query) // other parameters are the caller's and may be malformed
 	r := notifyq.Report{
-		Kind: twilioKind(status), EventID: sid, JobID: jobID(query.Get(jobTag)), ProviderID: sid,
-		Code: form.Get("ErrorCode"), Detail: form.Get("ErrorMessage"),
+		Kind:       twilioKind(status),
+		EventID:    sid,
+		JobID:      jobID(query.Get(jobTag)),
+		ProviderID: sid,
+		Code:       form.Get("ErrorCode"),
+		Detail:     form.Get("ErrorMessage"),
 	}
 	to := phoneNumber(form.Get("To"))
 	if status == "failed" || status == "undelivered" {

@@ -23,7 +23,12 @@ import (
 type vonage struct{ secrets []string }
 
 func newVonage(secrets []string) (source, error) {
-	return source{channel: notifyq.ChannelSMS, maxBytes: maxFormBytes, allowGET: true, parse: vonage{secrets}.parse}, checkSecrets(secrets)
+	return source{
+		channel:  notifyq.ChannelSMS,
+		maxBytes: maxFormBytes,
+		allowGET: true,
+		parse:    vonage{secrets}.parse,
+	}, checkSecrets(secrets)
 }
 
 // vonageFields reads a query, a form or a JSON object; an account setting chooses among them.
@@ -50,7 +55,12 @@ func (v vonage) verify(fields url.Values) bool {
 		}
 	}
 	signature, err := hex.DecodeString(fields.Get("sig"))
-	algorithm := map[int]func() hash.Hash{md5.Size: md5.New, sha1.Size: sha1.New, sha256.Size: sha256.New, sha512.Size: sha512.New}[len(signature)]
+	algorithm := map[int]func() hash.Hash{
+		md5.Size:    md5.New,
+		sha1.Size:   sha1.New,
+		sha256.Size: sha256.New,
+		sha512.Size: sha512.New,
+	}[len(signature)]
 	if err != nil || algorithm == nil {
 		return false
 	}

@@ -106,7 +106,8 @@ type sample struct {
 	subscribed  bool // a word that only a list of contacts has
 	active      bool // a word that may describe something else, such as "active"
 	gone        bool // an opt-out or a bounce
-	yes, no     bool
+	yes         bool
+	no          bool
 	other       bool // neither yes nor no
 	holdsStatus bool // by its header
 }

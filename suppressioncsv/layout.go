@@ -187,7 +187,9 @@ func looksLikeAddress(cell string) bool {
 
 func (l *layout) has(c column) bool { return len(l.at[c]) > 0 }
 
-func (l *layout) hasAddress() bool { return l.has(colAddress) || l.has(colEmail) || l.has(colPhone) }
+func (l *layout) hasAddress() bool {
+	return l.has(colAddress) || l.has(colEmail) || l.has(colPhone)
+}
 
 // chooseAddressColumn prefers the specific headers, because "address" next to them is a postal address.
 func (l *layout) chooseAddressColumn(channel notifyq.Channel) error {

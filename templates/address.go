@@ -13,8 +13,9 @@ var addressMembers = []string{"cc", "bcc", "replyTo", "reply_to"}
 
 // An addressVariable is a variable in such a string, with its offsets in the output.
 type addressVariable struct {
-	source     string
-	start, end int
+	source string
+	start  int
+	end    int
 }
 
 // An addressItem is the text between two separators that the template itself has printed.

@@ -56,7 +56,12 @@ var (
 // It returns its findings in the order of their files. It needs no database.
 func (s *Set) Check() []Finding {
 	// A second copy of the files records the optional variables, so that jobs do not pay for it.
-	c := &checker{fs: s.cfg.FS, reached: map[*parse.Tree]bool{}, tried: map[string]note{}, blamesSample: map[Finding]bool{}}
+	c := &checker{
+		fs:           s.cfg.FS,
+		reached:      map[*parse.Tree]bool{},
+		tried:        map[string]note{},
+		blamesSample: map[Finding]bool{},
+	}
 	cfg, supplied := s.cfg, map[string]bool{}
 	cfg.Funcs = map[string]any{"_optional": func(source string, value any, names ...string) any {
 		found := optional(source, value, names...)

@@ -19,10 +19,33 @@ var (
 	otherExtensions = regexp.MustCompile(`(\.(html?|te?xt|mjml|tpl|tmp|templ|template|gotmpl|gohtml))*(\.tmpl\b.*)?$`)
 	// mistakenTags has the names and country codes that people write instead of a language's tag.
 	mistakenTags = map[string]string{
-		"english": "en", "eng": "en", "german": "de", "deutsch": "de", "ger": "de", "deu": "de", "french": "fr", "fra": "fr",
-		"spanish": "es", "spa": "es", "italian": "it", "portuguese": "pt", "dutch": "nl", "polish": "pl", "russian": "ru",
-		"chinese": "zh", "japanese": "ja", "korean": "ko", "arabic": "ar", "turkish": "tr", "swedish": "sv",
-		"cn": "zh", "jp": "ja", "dk": "da", "cz": "cs", "gr": "el", "ua": "uk",
+		"english":    "en",
+		"eng":        "en",
+		"german":     "de",
+		"deutsch":    "de",
+		"ger":        "de",
+		"deu":        "de",
+		"french":     "fr",
+		"fra":        "fr",
+		"spanish":    "es",
+		"spa":        "es",
+		"italian":    "it",
+		"portuguese": "pt",
+		"dutch":      "nl",
+		"polish":     "pl",
+		"russian":    "ru",
+		"chinese":    "zh",
+		"japanese":   "ja",
+		"korean":     "ko",
+		"arabic":     "ar",
+		"turkish":    "tr",
+		"swedish":    "sv",
+		"cn":         "zh",
+		"jp":         "ja",
+		"dk":         "da",
+		"cz":         "cs",
+		"gr":         "el",
+		"ua":         "uk",
 	}
 )
 

@@ -459,7 +459,11 @@ type dialect struct {
 	mode   string
 }
 
-var telegramDialects = map[string]dialect{"html": {telegram, "HTML"}, "markdownv2": {markdown, "MarkdownV2"}, "markdown": {markdown, "Markdown"}}
+var telegramDialects = map[string]dialect{
+	"html":       {telegram, "HTML"},
+	"markdownv2": {markdown, "MarkdownV2"},
+	"markdown":   {markdown, "Markdown"},
+}
 
 // dialect returns false for a plain payload that names none.
 func (it item) dialect() (dialect, bool) {

@@ -72,11 +72,14 @@ const wrapper = `<table role="presentation" width="100%" border="0" cellpadding=
 
 // document collects the pieces of a page with nested documents.
 type document struct {
-	prolog, doctype, bodyTag string
-	root                     []html.Attribute // of the element html
-	language                 string           // the attributes lang and dir of the latest document
-	head, body               []string
-	seen                     map[string]bool // the keys of what a document has only once
+	prolog   string
+	doctype  string
+	bodyTag  string
+	root     []html.Attribute // of the element html
+	language string           // the attributes lang and dir of the latest document
+	head     []string
+	body     []string
+	seen     map[string]bool // the keys of what a document has only once
 
 	inHead bool
 	// entry is an unfinished element of a head, or a conditional comment with the elements that it reveals.

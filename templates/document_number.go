@@ -97,7 +97,13 @@ type counter struct {
 var (
 	listStyle  = regexp.MustCompile(`(?i)list-style(?:-type)?\s*:[^;]*?\b(none|disc|circle|square|decimal|(?:lower|upper)-(?:alpha|latin|roman))`)
 	listStyles = map[string]string{
-		"decimal": "1", "lower-alpha": "a", "lower-latin": "a", "upper-alpha": "A", "upper-latin": "A", "lower-roman": "i", "upper-roman": "I",
+		"decimal":     "1",
+		"lower-alpha": "a",
+		"lower-latin": "a",
+		"upper-alpha": "A",
+		"upper-latin": "A",
+		"lower-roman": "i",
+		"upper-roman": "I",
 	}
 )
 

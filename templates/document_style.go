@@ -32,9 +32,21 @@ type textStyle struct {
 }
 
 var elementStyles = map[string]textStyle{
-	"del": {look: struck}, "s": {look: struck}, "strike": {look: struck}, "sup": {look: raised}, "sub": {look: lowered},
-	"pre": {look: keepsLines}, "button": {look: ownLine}, "select": {look: ownLine}, "textarea": {look: ownLine}, "input": {look: spaceAfter},
-	"small": {fontSize: "smaller"}, "big": {fontSize: "larger"}, "h1": {fontSize: "2em"}, "h2": {fontSize: "1.5em"}, "h3": {fontSize: "1.17em"},
+	"del":      {look: struck},
+	"s":        {look: struck},
+	"strike":   {look: struck},
+	"sup":      {look: raised},
+	"sub":      {look: lowered},
+	"pre":      {look: keepsLines},
+	"button":   {look: ownLine},
+	"select":   {look: ownLine},
+	"textarea": {look: ownLine},
+	"input":    {look: spaceAfter},
+	"small":    {fontSize: "smaller"},
+	"big":      {fontSize: "larger"},
+	"h1":       {fontSize: "2em"},
+	"h2":       {fontSize: "1.5em"},
+	"h3":       {fontSize: "1.17em"},
 }
 
 // styleOf reads CSS declarations.
@@ -108,8 +120,14 @@ func (s textStyle) pixels(inherited float64) float64 {
 }
 
 var displays = map[string]look{
-	"none": hidden, "block": ownLine, "table-cell": ownLine, "table-row": ownLine, "list-item": ownLine,
-	"flex": ownLine | spacesChildren, "grid": ownLine | spacesChildren, "inline-flex": spacesChildren,
+	"none":        hidden,
+	"block":       ownLine,
+	"table-cell":  ownLine,
+	"table-row":   ownLine,
+	"list-item":   ownLine,
+	"flex":        ownLine | spacesChildren,
+	"grid":        ownLine | spacesChildren,
+	"inline-flex": spacesChildren,
 }
 
 func (l look) when(condition bool) look {

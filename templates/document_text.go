@@ -23,9 +23,10 @@ var (
 
 // element is an element that has not ended.
 type element struct {
-	name, href string
-	selectors  []string // see cascade.enter
-	look       look     // with what it inherits
+	name      string
+	href      string
+	selectors []string // see cascade.enter
+	look      look     // with what it inherits
 	// pixels is the size of its font, and smaller compares that with the word before it.
 	pixels      float64
 	smaller     bool
@@ -92,7 +93,13 @@ func (f formats) textLike(similar *derivedText, page string) string {
 	if similar.text != "" && similar.formats == f && similar.page == page {
 		return similar.text
 	}
-	w := &textWriter{formats: f, page: page, rest: page, open: []element{{pixels: usualPixels}}, depths: map[string]int{}}
+	w := &textWriter{
+		formats: f,
+		page:    page,
+		rest:    page,
+		open:    []element{{pixels: usualPixels}},
+		depths:  map[string]int{},
+	}
 	w.styles = cascade{parsed: similar.styles, rules: map[string][]rule{}, open: map[string]int{}}
 	w.text = make([]byte, 0, len(similar.text)*9/8)
 	for t := range similar.tokensOf(page) {

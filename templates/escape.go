@@ -141,8 +141,9 @@ type output struct {
 
 // An openList is the state at the start of a range.
 type openList struct {
-	start, itemRanges int
-	inURL             bool
+	start      int
+	itemRanges int
+	inURL      bool
 }
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -274,7 +275,12 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	start := len(o.text)
 	o.append(s)
 	if m == commonMark && !trusted {
-		o.markdownValues = append(o.markdownValues, markdownValue{start: start, end: len(o.text), inURL: inURL, item: item})
+		o.markdownValues = append(o.markdownValues, markdownValue{
+			start: start,
+			end:   len(o.text),
+			inURL: inURL,
+			item:  item,
+		})
 	}
 	switch {
 	case inURL || trusted:

@@ -238,8 +238,10 @@ func longest(fits func(n int) bool) int {
 // that their number does not multiply the renderings.
 func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, try trial) map[int]int {
 	type bounds struct {
-		indexes         []int
-		fits, not, next int
+		indexes []int
+		fits    int
+		not     int
+		next    int
 	}
 	byField := map[string]*bounds{}
 	for _, e := range broken {

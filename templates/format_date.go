@@ -12,8 +12,9 @@ import (
 
 // A style stands for a layout, and follows the language's own order and punctuation.
 type style struct {
-	width      cldr.Width
-	date, time bool
+	width cldr.Width
+	date  bool
+	time  bool
 }
 
 var styles = map[string]style{

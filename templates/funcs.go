@@ -26,11 +26,18 @@ var textFunctions = template.FuncMap{"urlquery": func(args ...any) encoded {
 // compare 10 with 9.5.
 func (f *file) functions(own map[string]any) template.FuncMap {
 	funcs := template.FuncMap{
-		"decimal": decimal, "truncate": f.truncate, "printf": printf, "default": orDefault, "linebreaks": linebreaks,
-		"raw": func(s string) htmltemplate.HTML { return htmltemplate.HTML(s) },
-		"eq":  func(a any, b ...any) bool { return slices.ContainsFunc(b, func(b any) bool { return equal(a, b) }) },
-		"ne":  func(a, b any) bool { return !equal(a, b) },
-		"lt":  ordered(-1), "le": ordered(-1, 0), "gt": ordered(1), "ge": ordered(0, 1),
+		"decimal":    decimal,
+		"truncate":   f.truncate,
+		"printf":     printf,
+		"default":    orDefault,
+		"linebreaks": linebreaks,
+		"raw":        func(s string) htmltemplate.HTML { return htmltemplate.HTML(s) },
+		"eq":         func(a any, b ...any) bool { return slices.ContainsFunc(b, func(b any) bool { return equal(a, b) }) },
+		"ne":         func(a, b any) bool { return !equal(a, b) },
+		"lt":         ordered(-1),
+		"le":         ordered(-1, 0),
+		"gt":         ordered(1),
+		"ge":         ordered(0, 1),
 	}
 	maps.Copy(funcs, f.formats().functions())
 	maps.Copy(funcs, guards)

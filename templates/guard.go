@@ -16,7 +16,12 @@ import (
 
 // guards are the functions whose calls guard adds to a template. Their first argument describes the call's place, for errors.
 var guards = template.FuncMap{
-	"_mark": mark, "_present": present, "_list": list, "_printable": printable, "_optional": optional, "_warned": warned,
+	"_mark":      mark,
+	"_present":   present,
+	"_list":      list,
+	"_printable": printable,
+	"_optional":  optional,
+	"_warned":    warned,
 }
 
 // guard sends every printed value through a function, as html/template does, so that an author cannot forget to escape one. It
@@ -146,7 +151,11 @@ func guardArgument(arg parse.Node, mayBeMissing bool) parse.Node {
 	case *parse.FieldNode:
 		from, names = &parse.DotNode{NodeType: parse.NodeDot, Pos: arg.Pos}, arg.Ident
 	case *parse.VariableNode:
-		from, names = &parse.VariableNode{NodeType: parse.NodeVariable, Pos: arg.Pos, Ident: arg.Ident[:1]}, arg.Ident[1:]
+		from, names = &parse.VariableNode{
+			NodeType: parse.NodeVariable,
+			Pos:      arg.Pos,
+			Ident:    arg.Ident[:1],
+		}, arg.Ident[1:]
 	case *parse.ChainNode:
 		from, names = arg.Node.Copy(), arg.Field
 	}
@@ -178,7 +187,11 @@ func literal(s string, at parse.Node) parse.Node {
 
 func call(function string, args ...parse.Node) *parse.CommandNode {
 	at := args[0].Position()
-	return &parse.CommandNode{NodeType: parse.NodeCommand, Pos: at, Args: append([]parse.Node{parse.NewIdentifier(function).SetPos(at)}, args...)}
+	return &parse.CommandNode{
+		NodeType: parse.NodeCommand,
+		Pos:      at,
+		Args:     append([]parse.Node{parse.NewIdentifier(function).SetPos(at)}, args...),
+	}
 }
 
 func group(command *parse.CommandNode) *parse.PipeNode {

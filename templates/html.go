@@ -62,7 +62,11 @@ func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, e
 		walk(tree.Root, fuse)
 		shareLoops(tree.Root)
 	}
-	return t.Funcs(allowed.filters()).Funcs(template.FuncMap{"_text": elementText, "_startLoop": startLoop, "_endLoop": endLoop}), nil
+	return t.Funcs(allowed.filters()).Funcs(template.FuncMap{
+		"_text":      elementText,
+		"_startLoop": startLoop,
+		"_endLoop":   endLoop,
+	}), nil
 }
 
 // fuse replaces the three calls that print a value between elements with one, because calls by reflection are slow.
@@ -78,7 +82,15 @@ func fuse(node parse.Node) {
 }
 
 // textEscapes are those of html/template.
-var textEscapes = [256]string{0: "\uFFFD", '"': "&#34;", '&': "&amp;", '\'': "&#39;", '+': "&#43;", '<': "&lt;", '>': "&gt;"}
+var textEscapes = [256]string{
+	0:    "\uFFFD",
+	'"':  "&#34;",
+	'&':  "&amp;",
+	'\'': "&#39;",
+	'+':  "&#43;",
+	'<':  "&lt;",
+	'>':  "&gt;",
+}
 
 // escapeText copies whole runs, which a strings.Replacer does not.
 func escapeText(s string) string {
@@ -149,9 +161,10 @@ var (
 
 // protector copies definitions, and adds signs to their text.
 type protector struct {
-	source, protected trees
-	ends              map[string]bool // whether a protected definition ends inside a conditional comment
-	schemes           schemes
+	source    trees
+	protected trees
+	ends      map[string]bool // whether a protected definition ends inside a conditional comment
+	schemes   schemes
 	// The locations of the conditional comments that contain actions, and of those among them that are to be removed.
 	opened, dropped []string
 	closers         []*parse.TextNode

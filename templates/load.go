@@ -31,7 +31,14 @@ const (
 var partNames = []string{"subject", "title", "text", "body", "html", "url", "json"}
 
 // defaultMarkup has the channels whose name implies their markup. CHAT may be served by Slack or Telegram.
-var defaultMarkup = map[string]markup{"email": plain, "sms": plain, "push": plain, "inbox": plain, "slack": slack, "telegram": telegram}
+var defaultMarkup = map[string]markup{
+	"email":    plain,
+	"sms":      plain,
+	"push":     plain,
+	"inbox":    plain,
+	"slack":    slack,
+	"telegram": telegram,
+}
 
 // library is one version of the files.
 type library struct {
@@ -125,8 +132,15 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		return nil, err
 	}
 	l = &library{
-		sources: sources, locale: cfg.Locale, funcs: cfg.Funcs, schemes: cfg.URLSchemes, modifiesData: mayModifyArguments(cfg.Funcs),
-		files: map[string]*file{}, layouts: map[string]trees{}, names: map[string]bool{}, locales: map[string][]string{},
+		sources:      sources,
+		locale:       cfg.Locale,
+		funcs:        cfg.Funcs,
+		schemes:      cfg.URLSchemes,
+		modifiesData: mayModifyArguments(cfg.Funcs),
+		files:        map[string]*file{},
+		layouts:      map[string]trees{},
+		names:        map[string]bool{},
+		locales:      map[string][]string{},
 	}
 	parsed := map[string]trees{}
 	paths := map[string]string{}

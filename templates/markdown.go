@@ -75,11 +75,12 @@ func (o *output) markdownWord(text []byte) []byte {
 
 // A markdownValue is the place of an escaped value in the output.
 type markdownValue struct {
-	start, end int
-	inURL      bool
-	inLabel    bool // set only for a chat
-	item       bool // it is the rendered content of a digest's item
-	text       string
+	start   int
+	end     int
+	inURL   bool
+	inLabel bool // set only for a chat
+	item    bool // it is the rendered content of a digest's item
+	text    string
 }
 
 // endMarkdown rewrites the values in the text that starts at an offset.

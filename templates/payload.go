@@ -54,13 +54,14 @@ type user struct{ ID, Name string }
 
 // templated is a parsed payload.
 type templated struct {
-	name, locale string
-	data         []byte // a JSON object, or nil
-	user         user
-	lenient      bool    // see content.User
-	kept         members // the payload's other members
-	userJSON     []byte
-	shared       *sharedPayload // may be nil
+	name     string
+	locale   string
+	data     []byte // a JSON object, or nil
+	user     user
+	lenient  bool    // see content.User
+	kept     members // the payload's other members
+	userJSON []byte
+	shared   *sharedPayload // may be nil
 }
 
 func invalid(member, rule string) error {

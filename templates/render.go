@@ -114,7 +114,13 @@ type view struct {
 }
 
 func (j *job) view(m templated, scheduledAt time.Time) *view {
-	v := &view{Template: m.name, Locale: cmp.Or(m.locale, j.locale), ScheduledAt: scheduledAt.UTC(), job: j, user: m.user}
+	v := &view{
+		Template:    m.name,
+		Locale:      cmp.Or(m.locale, j.locale),
+		ScheduledAt: scheduledAt.UTC(),
+		job:         j,
+		user:        m.user,
+	}
 	v.Data, v.shared = m.variables(j.modifiesData), m.shared
 	v.items, v.forTelegram = []*view{v}, m.kept["telegram"] != nil
 	v.chat = cmp.Or(chatOf(m.kept["subscription"]), j.sampleChat)
@@ -128,8 +134,9 @@ func (v *view) User() reader {
 }
 
 type reader struct {
-	ID, Name string
-	job      *job
+	ID   string
+	Name string
+	job  *job
 }
 
 // Unread returns the number of unread items in the user's inbox. Scheduling tries 1.

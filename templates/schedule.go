@@ -25,14 +25,28 @@ type checked struct {
 
 // check renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
 func (l *library) check(n notifyq.Notification, m templated, options itemOptions) (checked, error) {
-	j := &job{library: l, channel: n.Channel, userID: n.User, zone: n.TimeZone, sensitive: n.Sensitive, untranslated: options.untranslated}
+	j := &job{
+		library:      l,
+		channel:      n.Channel,
+		userID:       n.User,
+		zone:         n.TimeZone,
+		sensitive:    n.Sensitive,
+		untranslated: options.untranslated,
+	}
 	f, err := j.find(m.name, n.Channel, m.locale)
 	if err != nil {
 		return checked{}, err
 	}
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
-	key := cacheKey{tenant: n.Tenant, file: f, locale: m.locale, minute: now.Unix(), item: n.Digest != nil, sensitive: n.Sensitive}
+	key := cacheKey{
+		tenant:    n.Tenant,
+		file:      f,
+		locale:    m.locale,
+		minute:    now.Unix(),
+		item:      n.Digest != nil,
+		sensitive: n.Sensitive,
+	}
 	key.policyZone = options.policyZone
 	key.chat = chatOf(m.kept["subscription"])
 	if !n.Sensitive { // it is never cached
@@ -107,17 +121,20 @@ const maxCacheBytes = 4 << 20
 // cacheKey covers the variables' values, not only their names, because a value can select a branch that needs another
 // variable. It has the user and the zone only if the template read them.
 type cacheKey struct {
-	tenant             string
-	file               *file
-	chat               chat
-	locale, kept       string
-	policyZone         string
-	data               [sha256.Size]byte
-	minute             int64
-	item, sensitive    bool
-	usedUser, usedZone bool
-	user               user
-	zone               string
+	tenant     string
+	file       *file
+	chat       chat
+	locale     string
+	kept       string
+	policyZone string
+	data       [sha256.Size]byte
+	minute     int64
+	item       bool
+	sensitive  bool
+	usedUser   bool
+	usedZone   bool
+	user       user
+	zone       string
 }
 
 func (k cacheKey) and(usedUser bool, u user, usedZone bool, zone string) cacheKey {

@@ -38,8 +38,9 @@ type sharedPayload struct {
 	cache  *sharedPayloads
 	memory content.Memory
 	// These are guarded by the cache's lock.
-	reserved      int
-	used, removed bool
+	reserved int
+	used     bool
+	removed  bool
 }
 
 type sharedKey struct {

@@ -66,7 +66,11 @@ func digestMember(key string, items []item) []byte {
 	var entries [][]byte
 	for _, it := range items {
 		at, _ := json.Marshal(it.ScheduledAt) // it was decoded from JSON
-		entries = append(entries, members{"id": quote(it.ID.String()), "scheduledAt": at, "payload": it.rendered.encode()}.encode())
+		entries = append(entries, members{
+			"id":          quote(it.ID.String()),
+			"scheduledAt": at,
+			"payload":     it.rendered.encode(),
+		}.encode())
 	}
 	return members{"key": quote(key), "items": array(entries)}.encode()
 }

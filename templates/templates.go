@@ -212,7 +212,13 @@ type itemOptions struct {
 }
 
 func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
-	n := notifyq.Notification{Channel: notifyq.Channel(i.Channel), Tenant: i.Tenant, TimeZone: i.TimeZone, Sensitive: i.Sensitive, Payload: i.Payload}
+	n := notifyq.Notification{
+		Channel:   notifyq.Channel(i.Channel),
+		Tenant:    i.Tenant,
+		TimeZone:  i.TimeZone,
+		Sensitive: i.Sensitive,
+		Payload:   i.Payload,
+	}
 	if i.InDigest {
 		n.Digest = &notifyq.Digest{}
 	}

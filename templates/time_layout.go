@@ -104,9 +104,17 @@ func nearestStyle(layout string) string {
 
 // namedLayouts are the names that people write in place of a layout, in lower case.
 var namedLayouts = map[string]string{
-	"rfc3339": time.RFC3339, "rfc3339nano": time.RFC3339Nano, "iso8601": time.RFC3339, "iso": time.RFC3339, "rfc1123": time.RFC1123,
-	"rfc1123z": time.RFC1123Z, "rfc2822": time.RFC1123Z, "rfc822": time.RFC822, "dateonly": time.DateOnly, "timeonly": time.TimeOnly,
-	"kitchen": time.Kitchen,
+	"rfc3339":     time.RFC3339,
+	"rfc3339nano": time.RFC3339Nano,
+	"iso8601":     time.RFC3339,
+	"iso":         time.RFC3339,
+	"rfc1123":     time.RFC1123,
+	"rfc1123z":    time.RFC1123Z,
+	"rfc2822":     time.RFC1123Z,
+	"rfc822":      time.RFC822,
+	"dateonly":    time.DateOnly,
+	"timeonly":    time.TimeOnly,
+	"kitchen":     time.Kitchen,
 }
 
 // The elements of other languages' layouts, as pairs of an element and Go's.
@@ -358,7 +366,13 @@ func meantPair(m []string) string {
 
 // meantUnit corrects a number that a Chinese, Japanese or Korean unit follows.
 func meantUnit(digits, unit, layout string) string {
-	right := map[string][]string{"年년": {"2006", "06"}, "月월": {"1", "01"}, "日일": {"2", "02"}, "分분": {"04", "4", "00"}, "秒초": {"05", "5", "00"}}
+	right := map[string][]string{
+		"年년": {"2006", "06"},
+		"月월": {"1", "01"},
+		"日일": {"2", "02"},
+		"分분": {"04", "4", "00"},
+		"秒초": {"05", "5", "00"},
+	}
 	elements := []string{"15"}
 	if hasPeriod(layout) {
 		elements = []string{"3", "03", "15"}

@@ -77,8 +77,15 @@ func (j *job) digestWords(language string, n int) locale.Words {
 // display renders a stored job as a worker does, but logs nothing.
 func (s *Set) display(j *templateaccess.Job) (payload []byte, version string, err error) {
 	d := notifyq.Delivery{
-		Channel: notifyq.Channel(j.Channel), User: j.User, Category: j.Category, TimeZone: j.TimeZone, UnsubscribeURL: j.Link,
-		Essential: j.Essential, FirstAttemptAt: j.FirstAttemptAt, Payload: j.Payload, DigestKey: j.DigestKey,
+		Channel:        notifyq.Channel(j.Channel),
+		User:           j.User,
+		Category:       j.Category,
+		TimeZone:       j.TimeZone,
+		UnsubscribeURL: j.Link,
+		Essential:      j.Essential,
+		FirstAttemptAt: j.FirstAttemptAt,
+		Payload:        j.Payload,
+		DigestKey:      j.DigestKey,
 	}
 	if j.IsDigest {
 		items, err := summaries.Items(j.Payload)

@@ -20,7 +20,8 @@ var pageTemplate = sync.OnceValue(func() *template.Template { return template.Mu
 type page struct {
 	status       int
 	subscription notifyq.Subscription
-	Title, Text  string
+	Title        string
+	Text         string
 	Action       string // the button: "unsubscribe", "undo" or none
 	Name         string // of the subscription
 	Sender       string
@@ -29,10 +30,25 @@ type page struct {
 }
 
 var (
-	confirmPage      = page{status: http.StatusOK, Title: "page.confirm.title", Text: "page.confirm.text", Action: "unsubscribe"}
-	unsubscribedPage = page{status: http.StatusOK, Title: "page.unsubscribed.title", Text: "page.unsubscribed.text", Action: "undo"}
-	undonePage       = page{status: http.StatusOK, Title: "page.subscribed.title", Text: "page.undone.text", Action: "unsubscribe"}
-	keptPage         = page{status: http.StatusOK, Title: "page.unsubscribed.title", Text: "page.kept.text"}
+	confirmPage = page{
+		status: http.StatusOK,
+		Title:  "page.confirm.title",
+		Text:   "page.confirm.text",
+		Action: "unsubscribe",
+	}
+	unsubscribedPage = page{
+		status: http.StatusOK,
+		Title:  "page.unsubscribed.title",
+		Text:   "page.unsubscribed.text",
+		Action: "undo",
+	}
+	undonePage = page{
+		status: http.StatusOK,
+		Title:  "page.subscribed.title",
+		Text:   "page.undone.text",
+		Action: "unsubscribe",
+	}
+	keptPage = page{status: http.StatusOK, Title: "page.unsubscribed.title", Text: "page.kept.text"}
 )
 
 func errorPage(status int) page {

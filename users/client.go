@@ -127,9 +127,17 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
 	}
 	c := &Client{
-		pool: pool, root: queue, queue: queue.ForTenant(""), core: internals, cfg: cfg, prefix: schema.Quote(internals.Store.Schema()) + ".",
-		sweptAt: new(atomic.Pointer[time.Time]), tokenKeys: tokenKeys,
-		logged: new(loggedWarnings), streams: newHub(), inboxCaps: new(inboxCaps),
+		pool:      pool,
+		root:      queue,
+		queue:     queue.ForTenant(""),
+		core:      internals,
+		cfg:       cfg,
+		prefix:    schema.Quote(internals.Store.Schema()) + ".",
+		sweptAt:   new(atomic.Pointer[time.Time]),
+		tokenKeys: tokenKeys,
+		logged:    new(loggedWarnings),
+		streams:   newHub(),
+		inboxCaps: new(inboxCaps),
 	}
 	added := core.Users{Directory: directory{c}, PlainTemplates: plainTemplates}
 	if cfg.Templates != nil {

@@ -24,8 +24,9 @@ var (
 )
 
 type module struct {
-	plain, compressed []byte
-	etag              string
+	plain      []byte
+	compressed []byte
+	etag       string
 }
 
 var componentModule = sync.OnceValue(func() module {

@@ -113,10 +113,11 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 
 // declaring compares a declared category or policy with the stored one.
 type declaring[T Category | policy.Rules] struct {
-	subject   string
-	old, next T
-	exists    bool     // old is stored
-	history   []string // the declarations that were stored, oldest first
+	subject string
+	old     T
+	next    T
+	exists  bool     // old is stored
+	history []string // the declarations that were stored, oldest first
 }
 
 func (d *declaring[T]) by() store.By {

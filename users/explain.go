@@ -213,8 +213,13 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 		for _, e := range k.entries {
 			if listed && e.Channel == string(k.channel) && (e.AllTenants || e.Tenant == c.tenant) {
 				p.Blocks = append(p.Blocks, Block{
-					Channel: k.channel, Address: k.address, Reason: notifyq.SuppressionReason(e.Reason), Category: e.Category,
-					AllTenants: e.AllTenants, CreatedAt: e.CreatedAt.UTC(), ExpiresAt: e.ExpiresAt.UTC(),
+					Channel:    k.channel,
+					Address:    k.address,
+					Reason:     notifyq.SuppressionReason(e.Reason),
+					Category:   e.Category,
+					AllTenants: e.AllTenants,
+					CreatedAt:  e.CreatedAt.UTC(),
+					ExpiresAt:  e.ExpiresAt.UTC(),
 				})
 			}
 		}
@@ -247,8 +252,13 @@ func (c *Client) origin(p *Preference, chosen choices, contacts []suppressible) 
 
 func (ch choice) shown() Choice {
 	return Choice{
-		Category: cmp.Or(ch.category, AllCategories), Channel: ch.channel, Enabled: ch.enabled, Source: cmp.Or(ch.source, "unknown"),
-		ChangedAt: ch.sourceAt.UTC(), WholeChannel: ch.category == "", WholeCategory: ch.channel == AllChannels,
+		Category:      cmp.Or(ch.category, AllCategories),
+		Channel:       ch.channel,
+		Enabled:       ch.enabled,
+		Source:        cmp.Or(ch.source, "unknown"),
+		ChangedAt:     ch.sourceAt.UTC(),
+		WholeChannel:  ch.category == "",
+		WholeCategory: ch.channel == AllChannels,
 	}
 }
 
@@ -358,7 +368,12 @@ func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, e
 		case why != notSkipped:
 			h.Outcomes = append(h.Outcomes, why.outcome(channel))
 		case channel != Inbox:
-			h.Outcomes = append(h.Outcomes, Outcome{Channel: channel, Status: "UNKNOWN", Code: "deleted", Text: "The job was deleted after its retention period."})
+			h.Outcomes = append(h.Outcomes, Outcome{
+				Channel: channel,
+				Status:  "UNKNOWN",
+				Code:    "deleted",
+				Text:    "The job was deleted after its retention period.",
+			})
 		case !h.RetractedAt.IsZero():
 			h.item = "retracted"
 		default:
@@ -389,8 +404,13 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 	}
 	if job.DigestID == uuid.Nil {
 		return Outcome{
-			Channel: job.Channel, Status: string(job.Status), Code: string(cause.Code), Text: cause.Text, JobID: id, Recipient: job.Recipient,
-			Fallback: job.FallbackFor != uuid.Nil,
+			Channel:   job.Channel,
+			Status:    string(job.Status),
+			Code:      string(cause.Code),
+			Text:      cause.Text,
+			JobID:     id,
+			Recipient: job.Recipient,
+			Fallback:  job.FallbackFor != uuid.Nil,
 		}, nil
 	}
 	o, err := c.explainJob(ctx, h, job.DigestID)

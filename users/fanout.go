@@ -53,9 +53,10 @@ type fanOut struct {
 
 	expireAfter time.Duration // see loadExpiry
 
-	jobIDs, fallbackIDs []uuid.UUID
-	sets                []*fallbackSet
-	rejected            int // contacts that the client's validators refused
+	jobIDs      []uuid.UUID
+	fallbackIDs []uuid.UUID
+	sets        []*fallbackSet
+	rejected    int // contacts that the client's validators refused
 }
 
 // An addressee is a known user of a notice.
@@ -67,13 +68,15 @@ type addressee struct {
 	moved    bool   // has past addresses
 	hash     []byte // see sensitiveHash
 
-	notice            uuid.UUID
-	sendAt, expiresAt time.Time
-	createdAt, dueAt  time.Time
-	item              []byte // for the inbox
-	jobs              []plannedJob
-	numbered          int // jobs that have been given a key
-	reached           bool
+	notice    uuid.UUID
+	sendAt    time.Time
+	expiresAt time.Time
+	createdAt time.Time
+	dueAt     time.Time
+	item      []byte // for the inbox
+	jobs      []plannedJob
+	numbered  int // jobs that have been given a key
+	reached   bool
 
 	channels map[notifyq.Channel]skip
 	unserved []notifyq.Channel // of the contacts for which the notice has no payload
@@ -106,7 +109,13 @@ func (f *fanOut) run(ctx context.Context) error {
 
 // expand stores the jobs and inbox items of the users who have not had the notice.
 func (f *fanOut) expand(ctx context.Context) error {
-	f.payloads = payloads{notice: f.n, set: f.c.cfg.Templates, tenant: f.c.tenant, zone: f.policyZone, limit: f.c.queue.PayloadLimit}
+	f.payloads = payloads{
+		notice: f.n,
+		set:    f.c.cfg.Templates,
+		tenant: f.c.tenant,
+		zone:   f.policyZone,
+		limit:  f.c.queue.PayloadLimit,
+	}
 	if err := cmp.Or(f.narrow(), f.checkTimes()); err != nil {
 		return err
 	}

@@ -92,7 +92,9 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 	// Part of the pool stays free for the application, even when every client reconnects or link scanners follow a large mailing.
 	size := int64(c.pool.Config().MaxConns)
 	h := &handler{
-		c: &base, tokens: semaphore.NewWeighted(max(size/2, 1)), links: semaphore.NewWeighted(max(size/4, 1)),
+		c:      &base,
+		tokens: semaphore.NewWeighted(max(size/2, 1)),
+		links:  semaphore.NewWeighted(max(size/4, 1)),
 		memory: quota.New(httpserver.OwnMemoryBytes),
 	}
 	routes := map[string]http.HandlerFunc{
@@ -133,8 +135,9 @@ type session struct {
 
 // refusal is an error with its HTTP response. Its code is one of package httpapi's.
 type refusal struct {
-	status       int
-	code, detail string
+	status int
+	code   string
+	detail string
 }
 
 func (r *refusal) Error() string { return r.detail }
@@ -265,16 +268,29 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 	}
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		rules := []httpserver.FieldError{{Field: jsonName(broken.Field), Rule: broken.Rule}}
-		return httpserver.Problem{Status: http.StatusBadRequest, Code: "invalid_request", Detail: "The request is invalid.", Errors: rules}
+		return httpserver.Problem{
+			Status: http.StatusBadRequest,
+			Code:   "invalid_request",
+			Detail: "The request is invalid.",
+			Errors: rules,
+		}
 	}
 	if ctx.Err() == nil {
 		h.c.core.Log.ErrorContext(ctx, "users.request_failed", "error", err)
 	}
 	code := store.Code(err)
 	if errors.Is(err, notifyq.ErrSchema) || store.IsReadOnly(err) || code != "" && store.IsTransientState(code) || code == "" && !store.IsMismatch(err) {
-		return httpserver.Problem{Status: http.StatusServiceUnavailable, Code: "database_unavailable", Detail: "The database is unavailable. Try again."}
+		return httpserver.Problem{
+			Status: http.StatusServiceUnavailable,
+			Code:   "database_unavailable",
+			Detail: "The database is unavailable. Try again.",
+		}
 	}
-	return httpserver.Problem{Status: http.StatusInternalServerError, Code: httpserver.CodeInternal, Detail: "An internal error occurred."}
+	return httpserver.Problem{
+		Status: http.StatusInternalServerError,
+		Code:   httpserver.CodeInternal,
+		Detail: "An internal error occurred.",
+	}
 }
 
 // jsonName turns a field such as Preferences[0].Channel into its name in a request.

@@ -151,8 +151,9 @@ select false, n.id, n.state, '', null, '', '', '', '', '', ''
 
 // A filter selects items by key, group or category. If args is nil, it selects all.
 type filter struct {
-	listSQL, findSQL string
-	args             []any
+	listSQL string
+	findSQL string
+	args    []any
 }
 
 func (c *Client) newFilter(key, group, category string) (filter, error) {

@@ -155,9 +155,16 @@ func (f *fanOut) schedule(ctx context.Context) error {
 func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, err error) {
 	a, via := j.to, j.via
 	n = notifyq.Notification{
-		IdempotencyKey: jobKey(f.n.Key, a.notice, a.numbered), User: a.ID, Channel: j.contact.channel, Recipient: j.contact.address,
-		Category: f.n.Category, Group: f.n.Group, Priority: f.n.Priority, Sensitive: f.n.Sensitive,
-		Delay: via.Delay, ExpiresAt: a.expiresAt, // no TimeZone, which would still apply after the user clears theirs
+		IdempotencyKey: jobKey(f.n.Key, a.notice, a.numbered),
+		User:           a.ID,
+		Channel:        j.contact.channel,
+		Recipient:      j.contact.address,
+		Category:       f.n.Category,
+		Group:          f.n.Group,
+		Priority:       f.n.Priority,
+		Sensitive:      f.n.Sensitive,
+		Delay:          via.Delay,
+		ExpiresAt:      a.expiresAt, // no TimeZone, which would still apply after the user clears theirs
 	}
 	a.numbered++
 	if !a.sendAt.IsZero() {
@@ -173,7 +180,12 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 	}
 	to := j.fallbacks[0]
 	payload, err := f.payloads.of(&a.User, to, nil)
-	n.Fallback = &notifyq.Fallback{After: via.FallbackAfter, Channel: to.channel, Recipient: to.address, Payload: payload}
+	n.Fallback = &notifyq.Fallback{
+		After:     via.FallbackAfter,
+		Channel:   to.channel,
+		Recipient: to.address,
+		Payload:   payload,
+	}
 	return n, len(n.Payload) + len(payload), err
 }
 
@@ -234,7 +246,13 @@ func (f *fanOut) stored(j plannedJob, s *notifyq.Scheduled) (others []plannedJob
 	set := &fallbackSet{[]string{s.ID.String()}, []string{s.Job.FallbackID.String()}}
 	f.sets = append(f.sets, set)
 	for i, to := range slices.Concat(j.contacts[1:], j.fallbacks[1:]) {
-		others = append(others, plannedJob{to: j.to, via: j.via, contact: to, set: set, isFallback: i >= len(j.contacts)-1})
+		others = append(others, plannedJob{
+			to:         j.to,
+			via:        j.via,
+			contact:    to,
+			set:        set,
+			isFallback: i >= len(j.contacts)-1,
+		})
 	}
 	return others
 }

@@ -62,10 +62,11 @@ type Notice struct {
 	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at SendAt, and stays after ExpiresAt
 	// unless [Via].Expire is set. A sensitive notice creates no inbox item, and joins no digest. Replace applies only to the
 	// first call with Key, and also removes the group's scheduled and paused inbox items.
-	SendAt, ExpiresAt  time.Time
-	Priority           notifyq.Priority
-	Group              string
-	Sensitive, Replace bool
+	SendAt, ExpiresAt time.Time
+	Priority          notifyq.Priority
+	Group             string
+	Sensitive         bool
+	Replace           bool
 }
 
 // Result is the result of [Client.Notify].
@@ -327,4 +328,6 @@ func jobKey(key string, notice uuid.UUID, number int) string {
 }
 
 // noticeKeyOf returns the Notice.Key in a job's idempotency key, or "" if Notify did not create the job.
-func noticeKeyOf(key string) string { return key[:max(strings.LastIndex(key, wire.NoticeInfix), 0)] }
+func noticeKeyOf(key string) string {
+	return key[:max(strings.LastIndex(key, wire.NoticeInfix), 0)]
+}

@@ -364,7 +364,10 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 		if worker != nil {
 			defer o.AddWorker(worker.Stats)()
 		}
-		group.Go(func() error { o.Run(ctx); return nil })
+		group.Go(func() error {
+			o.Run(ctx)
+			return nil
+		})
 	}
 	if worker != nil {
 		group.Go(func() error { return worker.Run(ctx) })

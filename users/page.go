@@ -24,15 +24,16 @@ var pageTemplate = sync.OnceValue(func() *template.Template { return template.Mu
 
 // view is the content of the preference page.
 type view struct {
-	status      int
-	Sender      string
-	Title, Text string
-	Action      string // the button for the link's category: "unsubscribe", "undo" or none
-	Groups      []viewGroup
-	Columns     []string
-	Timing      *viewTiming
-	Words       locale.Page
-	Nonce       string
+	status  int
+	Sender  string
+	Title   string
+	Text    string
+	Action  string // the button for the link's category: "unsubscribe", "undo" or none
+	Groups  []viewGroup
+	Columns []string
+	Timing  *viewTiming
+	Words   locale.Page
+	Nonce   string
 }
 
 // page changes nothing on GET, because mail filters open links.
@@ -198,7 +199,11 @@ func formTiming(form url.Values) (change Timing) {
 		if !unchanged[value] {
 			name, rest, _ := strings.Cut(value, " ")
 			channel, frequency, _ := strings.Cut(rest, " ")
-			change.Frequencies = append(change.Frequencies, FrequencyChoice{Category: name, Channel: notifyq.Channel(channel), Frequency: Frequency(frequency)})
+			change.Frequencies = append(change.Frequencies, FrequencyChoice{
+				Category:  name,
+				Channel:   notifyq.Channel(channel),
+				Frequency: Frequency(frequency),
+			})
 		}
 	}
 	entered := QuietHours{From: form.Get("from"), Until: form.Get("until")}
@@ -222,7 +227,11 @@ func formChanges(form url.Values) (changes []Preference) {
 		}
 		for _, value := range these {
 			if name, channel, _ := strings.Cut(value, " "); !unchanged[value] {
-				changes = append(changes, Preference{Category: name, Channel: notifyq.Channel(channel), Enabled: enabled})
+				changes = append(changes, Preference{
+					Category: name,
+					Channel:  notifyq.Channel(channel),
+					Enabled:  enabled,
+				})
 			}
 		}
 	}
@@ -243,11 +252,23 @@ func headline(words locale.Page, p *Preference, action string) view {
 	case p.Blocked != "" && (action == "undo" || p.Blocked == notifyq.SuppressionUnsubscribe):
 		return view{Title: words.Text("page.blocked.title"), Text: words.Text("page.blocked.text", "name", what, "reason", blockedNote(words, p.Blocked))}
 	case !p.Enabled:
-		return view{Title: words.Text("page.unsubscribed.title"), Text: words.Text("page.unsubscribed.text", "name", what), Action: "undo"}
+		return view{
+			Title:  words.Text("page.unsubscribed.title"),
+			Text:   words.Text("page.unsubscribed.text", "name", what),
+			Action: "undo",
+		}
 	case action == "undo":
-		return view{Title: words.Text("page.subscribed.title"), Text: words.Text("page.subscribed.text", "name", what), Action: "unsubscribe"}
+		return view{
+			Title:  words.Text("page.subscribed.title"),
+			Text:   words.Text("page.subscribed.text", "name", what),
+			Action: "unsubscribe",
+		}
 	}
-	return view{Title: words.Text("page.confirm.title", "name", what), Text: words.Text("page.confirm.text"), Action: "unsubscribe"}
+	return view{
+		Title:  words.Text("page.confirm.title", "name", what),
+		Text:   words.Text("page.confirm.text"),
+		Action: "unsubscribe",
+	}
 }
 
 func savedHeadline(words locale.Page, list, changes []Preference) view {
@@ -263,7 +284,11 @@ func savedHeadline(words locale.Page, list, changes []Preference) view {
 func errorView(words locale.Page, status int) view {
 	switch {
 	case status == http.StatusUnauthorized:
-		return view{status: http.StatusNotFound, Title: words.Text("error.link.title"), Text: words.Text("error.link.text")}
+		return view{
+			status: http.StatusNotFound,
+			Title:  words.Text("error.link.title"),
+			Text:   words.Text("error.link.text"),
+		}
 	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
 		return view{status: status, Title: words.Text("error.server.title"), Text: words.Text("error.server.text")}
 	}

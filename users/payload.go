@@ -213,8 +213,9 @@ func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape,
 
 // sharedParts are the parts of a channel's shapes that every locale has, with references in place of long strings.
 type sharedParts struct {
-	extra, variables []byte
-	member           string // that holds the variables
+	extra     []byte
+	variables []byte
+	member    string // that holds the variables
 }
 
 func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedParts, err error) {
@@ -255,7 +256,12 @@ func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) er
 		return templateRefusal(err)
 	}
 	renders := func(locale string) bool { // a lenient job may be too long
-		_, err := p.renderWith(s.extra, &User{ID: u.ID, Name: u.Name, Locale: locale, TimeZone: u.TimeZone}, to.channel, digest)
+		_, err := p.renderWith(s.extra, &User{
+			ID:       u.ID,
+			Name:     u.Name,
+			Locale:   locale,
+			TimeZone: u.TimeZone,
+		}, to.channel, digest)
 		return err == nil
 	}
 	switch reason := ruleOf(err); {
@@ -350,15 +356,25 @@ func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channe
 		return p.renderInbox(payload, u, false)
 	}
 	rendered, err := templateaccess.RenderItem(p.set, &templateaccess.Item{
-		Channel: string(channel), Payload: payload, TimeZone: u.TimeZone, InDigest: digest != nil, Sensitive: p.notice.Sensitive, Tenant: p.tenant,
+		Channel:   string(channel),
+		Payload:   payload,
+		TimeZone:  u.TimeZone,
+		InDigest:  digest != nil,
+		Sensitive: p.notice.Sensitive,
+		Tenant:    p.tenant,
 	})
 	return rendered, renamed("Template", err)
 }
 
 func (p *payloads) renderInbox(payload []byte, u *User, untranslated bool) ([]byte, error) {
 	rendered, err := templateaccess.RenderItem(p.set, &templateaccess.Item{
-		Channel: string(Inbox), Payload: payload, TimeZone: u.TimeZone, PolicyZone: p.zone,
-		Sensitive: p.notice.Sensitive, Tenant: p.tenant, Untranslated: untranslated,
+		Channel:      string(Inbox),
+		Payload:      payload,
+		TimeZone:     u.TimeZone,
+		PolicyZone:   p.zone,
+		Sensitive:    p.notice.Sensitive,
+		Tenant:       p.tenant,
+		Untranslated: untranslated,
 	})
 	return rendered, renamed("Template", err)
 }

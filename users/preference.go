@@ -176,7 +176,10 @@ func parseChoices(lines []string) choices {
 	for _, line := range lines {
 		fields := strings.Split(line, "\t")
 		all = append(all, choice{
-			subject: subject{fields[0], notifyq.Channel(fields[1])}, enabled: fields[2] == "true", reset: fields[3] == "true", at: parseTime(fields[4]),
+			subject: subject{fields[0], notifyq.Channel(fields[1])},
+			enabled: fields[2] == "true",
+			reset:   fields[3] == "true",
+			at:      parseTime(fields[4]),
 		})
 		if len(fields) > 5 { // concat_ws omits a null
 			all = all.withCategoryOff(fields[0], "", parseTime(fields[5]))
@@ -208,8 +211,9 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
 func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.UUID) (map[uuid.UUID]choices, error) {
 	type row struct {
 		choice
-		ref             uuid.UUID
-		tenant, address string
+		ref     uuid.UUID
+		tenant  string
+		address string
 	}
 	var r row
 	var at, sourceAt, offAt pgtype.Timestamptz
@@ -240,7 +244,11 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 		for _, e := range entries[r.address] {
 			if at, ok := e.IsOptOutOf(r.ref, r.tenant, string(r.channel), r.at); ok {
 				all[r.ref] = append(all[r.ref], choice{
-					subject: subject{e.Category, r.channel}, at: at, fixed: e.Source != store.FromPreference, source: fromAddress, sourceAt: at,
+					subject:  subject{e.Category, r.channel},
+					at:       at,
+					fixed:    e.Source != store.FromPreference,
+					source:   fromAddress,
+					sourceAt: at,
 				})
 			}
 		}
@@ -250,11 +258,13 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 
 // suppressible is an address or device whose suppressions concern a user.
 type suppressible struct {
-	channel            notifyq.Channel
-	canonical, address string
-	device, past       bool
-	entries            []store.Suppression
-	others             []store.Suppression // the opt-outs of the address's other users
+	channel   notifyq.Channel
+	canonical string
+	address   string
+	device    bool
+	past      bool
+	entries   []store.Suppression
+	others    []store.Suppression // the opt-outs of the address's other users
 }
 
 // Past contacts are listed only if they are addresses that no other user has or had. An entry may be that user's opt-out.
@@ -346,9 +356,22 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 	for _, name := range names {
 		title, description := cmp.Or(categories[name].Title, name), categories[name].Description
 		for _, v := range categories[name].Via {
-			list = append(list, Preference{Category: name, Title: title, Description: description, Channel: v.Channel, Enabled: !v.OptIn})
+			list = append(list, Preference{
+				Category:    name,
+				Title:       title,
+				Description: description,
+				Channel:     v.Channel,
+				Enabled:     !v.OptIn,
+			})
 			if v.Fallback != "" {
-				list = append(list, Preference{Category: name, Title: title, Description: description, Channel: v.Fallback, Enabled: true, FallbackFor: v.Channel})
+				list = append(list, Preference{
+					Category:    name,
+					Title:       title,
+					Description: description,
+					Channel:     v.Fallback,
+					Enabled:     true,
+					FallbackFor: v.Channel,
+				})
 			}
 		}
 	}
@@ -584,7 +607,12 @@ func expandCategories(defaults, list, wanted []Preference) []Preference {
 				return o.Category == "" && o.Enabled && covers(o.Channel, p.Channel)
 			})
 			if !whole.Enabled || defaults[i].Enabled && !p.Enabled && channelOn && findPreference(wanted, p.subject()) == nil {
-				wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: whole.Enabled, CategoryOff: !whole.Enabled})
+				wanted = append(wanted, Preference{
+					Category:    p.Category,
+					Channel:     p.Channel,
+					Enabled:     whole.Enabled,
+					CategoryOff: !whole.Enabled,
+				})
 			}
 		}
 	}
@@ -728,7 +756,9 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 					same := strings.EqualFold(e.Category, p.Category)
 					announce = announce && (!same || e.Address == "") // otherwise the removal has its own event
 					removal := store.Removal{
-						SuppressionFilter: store.SuppressionFilter{ID: e.ID}, Event: c.core.ReportEvents, Silent: shared || !same || announce,
+						SuppressionFilter: store.SuppressionFilter{ID: e.ID},
+						Event:             c.core.ReportEvents,
+						Silent:            shared || !same || announce,
 					}
 					if _, err := c.core.Store.RemoveSuppressions(ctx, q, removal); err != nil {
 						return err
@@ -739,8 +769,15 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 			}
 			if announce {
 				events[p.Enabled] = append(events[p.Enabled], store.Suppression{
-					Tenant: c.tenant, Channel: string(k.channel), Address: k.canonical, Spelling: address.Bare(k.address), Category: p.Category,
-					Reason: store.SuppressUnsubscribe, CreatedAt: time.Now(), Automatic: true, Event: c.core.ReportEvents,
+					Tenant:    c.tenant,
+					Channel:   string(k.channel),
+					Address:   k.canonical,
+					Spelling:  address.Bare(k.address),
+					Category:  p.Category,
+					Reason:    store.SuppressUnsubscribe,
+					CreatedAt: time.Now(),
+					Automatic: true,
+					Event:     c.core.ReportEvents,
 				})
 			}
 		}

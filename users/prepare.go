@@ -23,8 +23,9 @@ import (
 
 // A userJob is a job, or an item of a digest, with its user.
 type userJob struct {
-	id           uuid.UUID
-	tenant, user string
+	id     uuid.UUID
+	tenant string
+	user   string
 }
 
 type (

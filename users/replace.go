@@ -65,7 +65,9 @@ func (f *fanOut) lastDue() time.Time {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-func (f *fanOut) group() store.GroupKey { return store.GroupKey{Tenant: f.c.tenant, Name: f.n.Group} }
+func (f *fanOut) group() store.GroupKey {
+	return store.GroupKey{Tenant: f.c.tenant, Name: f.n.Group}
+}
 
 // replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored.
 func (f *fanOut) replaceGroup(ctx context.Context) error {

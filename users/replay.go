@@ -20,7 +20,12 @@ import (
 var _ core.Restorer = directory{}
 
 func (c *Client) restoreEvent(k *store.Secret, topic, id, ref string) journal.Event {
-	return journal.Event{Type: topic, Tenant: c.tenant, UserHash: k.Pseudonym(store.NameUser, id), ProfileHash: k.Pseudonym(store.NameProfile, ref)}
+	return journal.Event{
+		Type:        topic,
+		Tenant:      c.tenant,
+		UserHash:    k.Pseudonym(store.NameUser, id),
+		ProfileHash: k.Pseudonym(store.NameProfile, ref),
+	}
 }
 
 // writePreferenceEvents must precede the change, so that a replay finds a stored choice newer than its own event.
@@ -118,7 +123,11 @@ func (c *Client) writeContactEvents(ctx context.Context, q store.Querier, change
 	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
 		for _, change := range changes {
 			e := journal.Event{
-				Type: journal.ContactChanged, Tenant: c.tenant, Channel: string(change.channel), Device: change.device, Removed: change.removed,
+				Type:          journal.ContactChanged,
+				Tenant:        c.tenant,
+				Channel:       string(change.channel),
+				Device:        change.device,
+				Removed:       change.removed,
 				AddressHashes: []string{k.Pseudonym(store.NameContact, change.canonical)},
 			}
 			if change.ref != "" {

@@ -37,7 +37,12 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	h := &hooks{c: &worker, inbox: newInboxReads(&worker)}
 	h.cache.Store(new(cachedCategories))
 	h.stages = &userStages{
-		Queue: c.root, Resolve: h.resolve, SkipRead: h.beforeHook, Render: h.render, NeedsPrepare: h.needsPrepare, PrepareOnly: h.prepareOnly,
+		Queue:            c.root,
+		Resolve:          h.resolve,
+		SkipRead:         h.beforeHook,
+		Render:           h.render,
+		NeedsPrepare:     h.needsPrepare,
+		PrepareOnly:      h.prepareOnly,
 		OffersQuietHours: h.offersQuietHours,
 	}
 	attached := core.Of(cfg)

@@ -58,10 +58,12 @@ update @user_notices n set content = case when due.allowed then due.scheduled_co
 )
 
 type dueItem struct {
-	ref                   uuid.UUID
-	tenant, key, category string
-	resumedAt             pgtype.Timestamptz
-	expired               bool
+	ref       uuid.UUID
+	tenant    string
+	key       string
+	category  string
+	resumedAt pgtype.Timestamptz
+	expired   bool
 }
 
 // showDue moves the due items of users in any tenants to their inboxes, and drops those that have expired or whose channel is

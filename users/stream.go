@@ -28,7 +28,9 @@ const (
 // hub shares one query per second among a process's streams. It polls because NOTIFY would serialize the commits of all
 // transactions that call Notify, and does not work through a pooler.
 type hub struct {
-	pollEvery, heartbeatEvery, writeTimeout time.Duration
+	pollEvery      time.Duration
+	heartbeatEvery time.Duration
+	writeTimeout   time.Duration
 
 	mu      sync.Mutex
 	users   map[uuid.UUID][]*listener
@@ -39,8 +41,11 @@ type hub struct {
 
 func newHub() *hub {
 	return &hub{
-		pollEvery: time.Second, heartbeatEvery: 20 * time.Second, writeTimeout: 10 * time.Second,
-		users: map[uuid.UUID][]*listener{}, servers: map[*http.Server]context.Context{},
+		pollEvery:      time.Second,
+		heartbeatEvery: 20 * time.Second,
+		writeTimeout:   10 * time.Second,
+		users:          map[uuid.UUID][]*listener{},
+		servers:        map[*http.Server]context.Context{},
 	}
 }
 
@@ -67,9 +72,17 @@ func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, er
 	defer h.mu.Unlock()
 	switch {
 	case len(h.users[ref]) >= maxUserStreams:
-		return nil, &refusal{status: http.StatusTooManyRequests, code: "too_many_requests", detail: "The user has too many open streams."}
+		return nil, &refusal{
+			status: http.StatusTooManyRequests,
+			code:   "too_many_requests",
+			detail: "The user has too many open streams.",
+		}
 	case h.open >= maxStreams:
-		return nil, &refusal{status: http.StatusServiceUnavailable, code: "overloaded", detail: "The server has too many open streams."}
+		return nil, &refusal{
+			status: http.StatusServiceUnavailable,
+			code:   "overloaded",
+			detail: "The server has too many open streams.",
+		}
 	}
 	l := &listener{ctx: ctx, latest: make(chan summary, 1)}
 	h.users[ref] = append(h.users[ref], l)

@@ -450,7 +450,11 @@ func (c *Client) replayTiming(ctx context.Context, id string, e *journal.Event) 
 func (t chosenTiming) stored() Timing {
 	all := Timing{Frequencies: []FrequencyChoice{}, QuietHours: new(quietHoursOf(t.quiet))}
 	for s, frequency := range t.frequencies {
-		all.Frequencies = append(all.Frequencies, FrequencyChoice{Category: s.category, Channel: s.channel, Frequency: frequency})
+		all.Frequencies = append(all.Frequencies, FrequencyChoice{
+			Category:  s.category,
+			Channel:   s.channel,
+			Frequency: frequency,
+		})
 	}
 	slices.SortFunc(all.Frequencies, func(a, b FrequencyChoice) int {
 		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))

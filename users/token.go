@@ -32,10 +32,11 @@ const (
 
 // signer is the part of a user's row that credentials need.
 type signer struct {
-	ref        uuid.UUID
-	secret     []byte
-	tenant, id string
-	locale     string // for the preference page
+	ref    uuid.UUID
+	secret []byte
+	tenant string
+	id     string
+	locale string // for the preference page
 }
 
 func (u signer) signature(signed []byte) []byte {

@@ -53,9 +53,11 @@ var languageTag = regexp.MustCompile(`^[A-Za-z]{2,8}([-_][A-Za-z0-9]{1,8})*$`)
 
 // A contact is a row of user_contacts.
 type contact struct {
-	channel                          notifyq.Channel
-	address, canonical, subscription string
-	device                           bool
+	channel      notifyq.Channel
+	address      string
+	canonical    string
+	subscription string
+	device       bool
 }
 
 // checkUser validates u, and returns its normalized addresses. field prefixes the names in errors.
@@ -168,7 +170,9 @@ func (r *userRow) beingErased() error {
 // noteRemoved skips the removal of all addresses, which is deliberate or has its own warning.
 func (r *userRow) noteRemoved(old *User, addresses []contact) {
 	for field, gone := range map[string]bool{
-		"name": old.Name != "" && r.Name == "", "locale": old.Locale != "" && r.Locale == "", "timeZone": old.TimeZone != "" && r.TimeZone == "",
+		"name":     old.Name != "" && r.Name == "",
+		"locale":   old.Locale != "" && r.Locale == "",
+		"timeZone": old.TimeZone != "" && r.TimeZone == "",
 	} {
 		if gone {
 			r.removed = append(r.removed, field)
@@ -423,7 +427,12 @@ func parseContacts(lines []string) []contact {
 	contacts := make([]contact, len(lines))
 	for i, line := range lines {
 		fields := strings.SplitN(line, "\t", 4)
-		contacts[i] = contact{channel: notifyq.Channel(fields[0]), device: fields[1] == "true", address: fields[2], subscription: fields[3]}
+		contacts[i] = contact{
+			channel:      notifyq.Channel(fields[0]),
+			device:       fields[1] == "true",
+			address:      fields[2],
+			subscription: fields[3],
+		}
 	}
 	return contacts
 }

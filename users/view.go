@@ -148,7 +148,12 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (gr
 		if i == 0 || list[i-1].Category != p.Category {
 			groups = append(groups, viewGroup{Title: categoryTitle(words, &p), Text: cmp.Or(words.Text("description."+p.Category), p.Description)})
 		}
-		box := viewBox{Value: p.Category + " " + string(p.Channel), Label: channelLabel(words, p.Channel), On: p.Enabled, Fixed: p.Essential}
+		box := viewBox{
+			Value: p.Category + " " + string(p.Channel),
+			Label: channelLabel(words, p.Channel),
+			On:    p.Enabled,
+			Fixed: p.Essential,
+		}
 		box.Frequency = frequencyView(words, timing, p.subject())
 		switch {
 		case p.Blocked != "":
@@ -164,7 +169,11 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (gr
 		last.Boxes = append(last.Boxes, box)
 	}
 	if boxes := channelBoxes(words, list); boxes != nil {
-		groups = append(groups, viewGroup{Title: words.Text("page.channels.title"), Text: words.Text("page.channels.text"), Boxes: boxes})
+		groups = append(groups, viewGroup{
+			Title: words.Text("page.channels.title"),
+			Text:  words.Text("page.channels.text"),
+			Boxes: boxes,
+		})
 	}
 	return groups
 }
@@ -176,7 +185,11 @@ func channelBoxes(words locale.Page, list []Preference) (boxes []viewBox) {
 		whole := Preference{Channel: notifyq.Channel(cmp.Or(family, string(p.Channel)))}
 		value := AllCategories + " " + string(whole.Channel)
 		if !p.Essential && !slices.ContainsFunc(boxes, func(b viewBox) bool { return b.Value == value }) {
-			boxes = append(boxes, viewBox{Value: value, Label: channelLabel(words, whole.Channel), On: wasEnabled(list, &whole)})
+			boxes = append(boxes, viewBox{
+				Value: value,
+				Label: channelLabel(words, whole.Channel),
+				On:    wasEnabled(list, &whole),
+			})
 		}
 	}
 	return boxes

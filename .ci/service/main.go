@@ -77,13 +77,20 @@ func authenticate(r *http.Request) (httpapi.Identity, error) {
 	if r.Header.Get("Authorization") != "Bearer "+token {
 		return httpapi.Identity{}, httpapi.ErrUnauthenticated
 	}
-	return httpapi.Identity{Actor: "checkout", Tenant: "shop", Scopes: []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead}}, nil
+	return httpapi.Identity{
+		Actor:  "checkout",
+		Tenant: "shop",
+		Scopes: []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead},
+	}, nil
 }
 
 func verify(ctx context.Context, client *notifyq.Client, base string, inbox mailbox) {
 	job := must(client.Schedule(ctx, notifyq.Notification{
-		Tenant: "other", IdempotencyKey: "library", Recipient: "ann@example.test", Channel: notifyq.ChannelEmail,
-		Payload: []byte(`{"subject":"From the library","text":"Hello"}`),
+		Tenant:         "other",
+		IdempotencyKey: "library",
+		Recipient:      "ann@example.test",
+		Channel:        notifyq.ChannelEmail,
+		Payload:        []byte(`{"subject":"From the library","text":"Hello"}`),
 	}))
 	inbox.expect("ann@example.test", "From the library")
 

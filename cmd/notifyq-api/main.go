@@ -12,7 +12,11 @@ import (
 
 func main() {
 	os.Exit(app.Main(app.Process{
-		Role: settings.RoleAPI, Args: os.Args[1:], Environ: os.Environ(), Stdout: os.Stdout, Stderr: os.Stderr,
-		Dev: dev.Run,
+		Role:    settings.RoleAPI,
+		Args:    os.Args[1:],
+		Environ: os.Environ(),
+		Stdout:  os.Stdout,
+		Stderr:  os.Stderr,
+		Dev:     dev.Run,
 	}))
 }

@@ -11,6 +11,10 @@ import (
 
 func main() {
 	os.Exit(app.Main(app.Process{
-		Role: settings.RoleWorker, Args: os.Args[1:], Environ: os.Environ(), Stdout: os.Stdout, Stderr: os.Stderr,
+		Role:    settings.RoleWorker,
+		Args:    os.Args[1:],
+		Environ: os.Environ(),
+		Stdout:  os.Stdout,
+		Stderr:  os.Stderr,
 	}))
 }

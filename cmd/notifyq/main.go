@@ -9,7 +9,12 @@ import (
 
 func main() {
 	os.Exit(cli.Main(cli.Program{
-		Args: os.Args[1:], Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Width: cli.Width(os.Stdout), Interactive: cli.Width(os.Stdin) > 0,
+		Args:        os.Args[1:],
+		Environ:     os.Environ(),
+		Stdin:       os.Stdin,
+		Stdout:      os.Stdout,
+		Stderr:      os.Stderr,
+		Width:       cli.Width(os.Stdout),
+		Interactive: cli.Width(os.Stdin) > 0,
 	}))
 }

@@ -56,8 +56,10 @@ func run(ctx context.Context) (err error) {
 	}
 	for _, who := range []string{"ann", "bob", "cleo"} {
 		scheduled, err := client.Schedule(ctx, notifyq.Notification{
-			IdempotencyKey: "welcome-" + who, Recipient: who + "@example.test", Channel: notifyq.ChannelEmail,
-			Payload: []byte(`{"subject":"Welcome","text":"Hello ` + who + `"}`),
+			IdempotencyKey: "welcome-" + who,
+			Recipient:      who + "@example.test",
+			Channel:        notifyq.ChannelEmail,
+			Payload:        []byte(`{"subject":"Welcome","text":"Hello ` + who + `"}`),
 		})
 		if err != nil {
 			return err

@@ -18,7 +18,12 @@ func (t *tour) bounce(ctx context.Context) error {
 	if err := t.sendIssue(ctx, "news-13", reader); err != nil {
 		return err
 	}
-	_, err := t.queue.RecordReports(ctx, []notifyq.Report{{Provider: "tour", Kind: notifyq.ReportBounced, JobID: t.last.Key, Code: "5.1.1"}})
+	_, err := t.queue.RecordReports(ctx, []notifyq.Report{{
+		Provider: "tour",
+		Kind:     notifyq.ReportBounced,
+		JobID:    t.last.Key,
+		Code:     "5.1.1",
+	}})
 	return errors.Join(err, t.sendIssue(ctx, "news-14", reader))
 }
 

@@ -29,7 +29,8 @@ type booking struct {
 }
 
 type login struct {
-	id, code  string
+	id        string
+	code      string
 	customer  customer
 	expiresAt time.Time
 }
@@ -41,9 +42,16 @@ func (s studio) remind(ctx context.Context, tx pgx.Tx, b booking) error {
 		return err
 	}
 	_, err = s.queue.ScheduleTx(ctx, tx, notifyq.Notification{
-		IdempotencyKey: fmt.Sprint("reminder-", b.id, "-", b.version), Group: "booking-" + b.id, Replace: true,
-		Channel: notifyq.ChannelEmail, Recipient: b.customer.email, Payload: payload,
-		Category: "reminder", TimeZone: b.customer.zone, SendAt: b.startsAt.Add(-2 * time.Hour), ExpiresAt: b.startsAt,
+		IdempotencyKey: fmt.Sprint("reminder-", b.id, "-", b.version),
+		Group:          "booking-" + b.id,
+		Replace:        true,
+		Channel:        notifyq.ChannelEmail,
+		Recipient:      b.customer.email,
+		Payload:        payload,
+		Category:       "reminder",
+		TimeZone:       b.customer.zone,
+		SendAt:         b.startsAt.Add(-2 * time.Hour),
+		ExpiresAt:      b.startsAt,
 	})
 	return err
 }
@@ -59,8 +67,13 @@ func (s studio) sendNewsletter(ctx context.Context, issue string, payload json.R
 	mails := make([]notifyq.Notification, len(to))
 	for i, c := range to {
 		mails[i] = notifyq.Notification{
-			IdempotencyKey: fmt.Sprint(issue, "-", i), Group: issue, Category: "marketing", Priority: notifyq.PriorityLow,
-			Channel: notifyq.ChannelEmail, Recipient: c.email, Payload: payload,
+			IdempotencyKey: fmt.Sprint(issue, "-", i),
+			Group:          issue,
+			Category:       "marketing",
+			Priority:       notifyq.PriorityLow,
+			Channel:        notifyq.ChannelEmail,
+			Recipient:      c.email,
+			Payload:        payload,
 		}
 	}
 	for batch := range slices.Chunk(mails, notifyq.MaxBatch) {
@@ -105,8 +118,12 @@ func publicRoutes(operator *notifyq.Client) http.Handler {
 
 func (s studio) sendOffer(ctx context.Context, key string, c customer) (notifyq.Scheduled, error) {
 	return s.queue.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: key, Category: "marketing", TimeZone: c.zone,
-		Channel: notifyq.ChannelSMS, Recipient: c.phone, Payload: []byte(`{"text":"Half price on Friday"}`),
+		IdempotencyKey: key,
+		Category:       "marketing",
+		TimeZone:       c.zone,
+		Channel:        notifyq.ChannelSMS,
+		Recipient:      c.phone,
+		Payload:        []byte(`{"text":"Half price on Friday"}`),
 	})
 }
 
@@ -116,8 +133,14 @@ func (s studio) sendLoginCode(ctx context.Context, l login) (notifyq.Scheduled, 
 		return notifyq.Scheduled{}, err
 	}
 	return s.queue.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: "login-" + l.id, Category: "login", Sensitive: true, Priority: notifyq.PriorityHigh,
-		Channel: notifyq.ChannelSMS, Recipient: l.customer.phone, Payload: payload, ExpiresAt: l.expiresAt,
+		IdempotencyKey: "login-" + l.id,
+		Category:       "login",
+		Sensitive:      true,
+		Priority:       notifyq.PriorityHigh,
+		Channel:        notifyq.ChannelSMS,
+		Recipient:      l.customer.phone,
+		Payload:        payload,
+		ExpiresAt:      l.expiresAt,
 	})
 }
 
@@ -125,8 +148,16 @@ func (s studio) sendLoginCode(ctx context.Context, l login) (notifyq.Scheduled, 
 func (s studio) offerPlace(ctx context.Context, key string, c customer) (notifyq.Scheduled, error) {
 	payload := []byte(`{"text":"A place is free in today's class"}`)
 	return s.queue.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: key, Channel: notifyq.ChannelPush, Recipient: c.device, Payload: payload,
-		Fallback: &notifyq.Fallback{After: 5 * time.Second, Channel: notifyq.ChannelSMS, Recipient: c.phone, Payload: payload},
+		IdempotencyKey: key,
+		Channel:        notifyq.ChannelPush,
+		Recipient:      c.device,
+		Payload:        payload,
+		Fallback: &notifyq.Fallback{
+			After:     5 * time.Second,
+			Channel:   notifyq.ChannelSMS,
+			Recipient: c.phone,
+			Payload:   payload,
+		},
 	})
 }
 
@@ -137,8 +168,11 @@ func (s studio) notifyOfComment(ctx context.Context, tx pgx.Tx, id int, c custom
 		return err
 	}
 	_, err = s.queue.ScheduleTx(ctx, tx, notifyq.Notification{
-		IdempotencyKey: fmt.Sprint("comment-", id), Channel: notifyq.ChannelEmail, Recipient: c.email, Payload: payload,
-		Digest: &notifyq.Digest{Key: "comments", Window: 10 * time.Minute},
+		IdempotencyKey: fmt.Sprint("comment-", id),
+		Channel:        notifyq.ChannelEmail,
+		Recipient:      c.email,
+		Payload:        payload,
+		Digest:         &notifyq.Digest{Key: "comments", Window: 10 * time.Minute},
 	})
 	return err
 }
@@ -150,8 +184,11 @@ func (s studio) scheduleReport(ctx context.Context, owner customer, localNow tim
 		at = next(at, 9)
 	}
 	return s.queue.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: "report-" + owner.id + "-" + at.Format(time.DateOnly), SendAt: at, Channel: notifyq.ChannelEmail,
-		Recipient: owner.email, Payload: []byte(`{"subject":"Your week","text":"Your report is ready."}`),
+		IdempotencyKey: "report-" + owner.id + "-" + at.Format(time.DateOnly),
+		SendAt:         at,
+		Channel:        notifyq.ChannelEmail,
+		Recipient:      owner.email,
+		Payload:        []byte(`{"subject":"Your week","text":"Your report is ready."}`),
 	})
 }
 

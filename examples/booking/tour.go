@@ -15,7 +15,14 @@ import (
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-var guest = customer{id: "7", email: "guest@example.com", phone: "+15550100", device: "device-1", zone: "Europe/Berlin", language: "de"}
+var guest = customer{
+	id:       "7",
+	email:    "guest@example.com",
+	phone:    "+15550100",
+	device:   "device-1",
+	zone:     "Europe/Berlin",
+	language: "de",
+}
 
 // tour plays each scene with the test helpers, so that days pass in an instant. A real service calls Worker.Run instead.
 type tour struct {
@@ -39,7 +46,14 @@ func play(ctx context.Context, pool *pgxpool.Pool, schema string, out *log.Logge
 	if err := errors.Join(err, setPolicies(ctx, operator)); err != nil {
 		return err
 	}
-	t := &tour{studio: studio{operator.ForTenant("yoga")}, pool: pool, schema: schema, out: out, zone: zone, site: publicRoutes(operator)}
+	t := &tour{
+		studio: studio{operator.ForTenant("yoga")},
+		pool:   pool,
+		schema: schema,
+		out:    out,
+		zone:   zone,
+		site:   publicRoutes(operator),
+	}
 	for _, scene := range []func(context.Context) error{
 		t.move, t.cancel, t.newsletter, t.bounce, t.unsubscribe, t.night, t.fallback, t.digest, t.report,
 	} {
@@ -57,8 +71,14 @@ func (t *tour) after(ctx context.Context, d time.Duration) error {
 	}
 	p := notifyq.ProviderConfig{Provider: t}
 	return notifyqtest.RunDue(ctx, t.pool, notifyq.WorkerConfig{
-		Schema: t.schema, Prepare: prepare, UnsubscribeURL: unsubscribeURL,
-		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: p, notifyq.ChannelSMS: p, notifyq.ChannelPush: p},
+		Schema:         t.schema,
+		Prepare:        prepare,
+		UnsubscribeURL: unsubscribeURL,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
+			notifyq.ChannelEmail: p,
+			notifyq.ChannelSMS:   p,
+			notifyq.ChannelPush:  p,
+		},
 	})
 }
 
@@ -120,7 +140,12 @@ func (t *tour) night(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err = t.sendLoginCode(ctx, login{id: "1", code: "123456", customer: guest, expiresAt: time.Now().Add(5 * time.Minute)})
+	_, err = t.sendLoginCode(ctx, login{
+		id:        "1",
+		code:      "123456",
+		customer:  guest,
+		expiresAt: time.Now().Add(5 * time.Minute),
+	})
 	if err := errors.Join(err, t.after(ctx, time.Second)); err != nil {
 		return err
 	}

@@ -87,7 +87,10 @@ func run(ctx context.Context, env func(string) string, public, private net.Liste
 
 	group, ctx := errgroup.WithContext(ctx) // if one part fails, the others shut down
 	group.Go(func() error { return worker.Run(ctx) })
-	group.Go(func() error { s.metrics.Run(ctx); return nil })
+	group.Go(func() error {
+		s.metrics.Run(ctx)
+		return nil
+	})
 	group.Go(func() error { return serve(ctx, public, publicRoutes) })
 	group.Go(func() error { return serve(ctx, private, s.privateRoutes()) })
 	return group.Wait()
@@ -143,14 +146,22 @@ func (s *service) placeOrder(ctx context.Context, id, email string) error {
 			return err
 		}
 		_, err := s.client.ScheduleTx(ctx, tx, notifyq.Notification{
-			IdempotencyKey: "confirmation-" + id, Channel: notifyq.ChannelEmail, Recipient: email, Payload: confirmation,
+			IdempotencyKey: "confirmation-" + id,
+			Channel:        notifyq.ChannelEmail,
+			Recipient:      email,
+			Payload:        confirmation,
 		})
 		if err != nil {
 			return err
 		}
 		_, err = s.client.ScheduleTx(ctx, tx, notifyq.Notification{
-			IdempotencyKey: "review-" + id, Channel: notifyq.ChannelEmail, Recipient: email, Payload: review,
-			Category: "marketing", Priority: notifyq.PriorityLow, Delay: 7 * 24 * time.Hour,
+			IdempotencyKey: "review-" + id,
+			Channel:        notifyq.ChannelEmail,
+			Recipient:      email,
+			Payload:        review,
+			Category:       "marketing",
+			Priority:       notifyq.PriorityLow,
+			Delay:          7 * 24 * time.Hour,
 		})
 		return err
 	})
@@ -285,7 +296,12 @@ func (s *service) viewer(r *http.Request) (console.Viewer, error) {
 }
 
 func serve(ctx context.Context, listener net.Listener, handler http.Handler) error {
-	server := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute}
+	server := &http.Server{
+		Handler:           handler,
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       30 * time.Second,
+		WriteTimeout:      time.Minute,
+	}
 	failed := make(chan error, 1)
 	go func() { failed <- server.Serve(listener) }()
 	select {

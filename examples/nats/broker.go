@@ -32,7 +32,12 @@ func startBroker(ctx context.Context) (_ *broker, err error) {
 		return nil, err
 	}
 	b.server, err = server.NewServer(&server.Options{
-		Host: "127.0.0.1", Port: -1, JetStream: true, StoreDir: b.folder, NoLog: true, NoSigs: true,
+		Host:      "127.0.0.1",
+		Port:      -1,
+		JetStream: true,
+		StoreDir:  b.folder,
+		NoLog:     true,
+		NoSigs:    true,
 	})
 	if err != nil {
 		return nil, err

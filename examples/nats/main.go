@@ -55,13 +55,21 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	publisher, err := nats.New(nats.Config{URL: broker.url(), SubjectPrefix: "shop.", Stream: streamName, Logger: logger})
+	publisher, err := nats.New(nats.Config{
+		URL:           broker.url(),
+		SubjectPrefix: "shop.",
+		Stream:        streamName,
+		Logger:        logger,
+	})
 	if err != nil {
 		return err
 	}
 	defer publisher.Close()
 	relay, err := notifyq.NewRelay(db.pool, notifyq.RelayConfig{
-		Publisher: publisher, Schema: db.schema, Client: client, Logger: logger,
+		Publisher: publisher,
+		Schema:    db.schema,
+		Client:    client,
+		Logger:    logger,
 	})
 	if err != nil {
 		return err
@@ -115,7 +123,9 @@ func (s *shop) placeOrder(ctx context.Context, id int, item string) error {
 			return err
 		}
 		_, err = s.client.PublishTx(ctx, tx, notifyq.Event{
-			Topic: "order.placed", Key: fmt.Sprintf("order-%d", id), Body: body,
+			Topic: "order.placed",
+			Key:   fmt.Sprintf("order-%d", id),
+			Body:  body,
 		})
 		if err == nil && item == "a kettle" {
 			return errOutOfStock

@@ -81,7 +81,10 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 		return err
 	}
 	code, err := client.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: "code-1", Recipient: "+15550100", Channel: notifyq.ChannelSMS, Payload: []byte(`{"text":"Your code is 4711"}`),
+		IdempotencyKey: "code-1",
+		Recipient:      "+15550100",
+		Channel:        notifyq.ChannelSMS,
+		Payload:        []byte(`{"text":"Your code is 4711"}`),
 	})
 	if err != nil {
 		return err
@@ -100,7 +103,9 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 
 	sms := &gateway{}
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
-		Schema: schema, Client: client, Logger: slog.New(slog.DiscardHandler),
+		Schema:    schema,
+		Client:    client,
+		Logger:    slog.New(slog.DiscardHandler),
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}},
 	})
 	if err != nil {

@@ -87,7 +87,11 @@ func (m *mailing) respond(to string) error {
 	case to == "nobody@example.test":
 		return &gosmtp.SMTPError{Code: 550, EnhancedCode: gosmtp.EnhancedCode{5, 1, 1}, Message: "no such user here"}
 	case to == "outage@example.test" && !m.repaired:
-		return &gosmtp.SMTPError{Code: 421, EnhancedCode: gosmtp.EnhancedCode{4, 3, 2}, Message: "service not available"}
+		return &gosmtp.SMTPError{
+			Code:         421,
+			EnhancedCode: gosmtp.EnhancedCode{4, 3, 2},
+			Message:      "service not available",
+		}
 	}
 	return nil
 }

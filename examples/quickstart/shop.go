@@ -28,17 +28,24 @@ func openShop(db *database, show *screen) (*shop, error) {
 
 // mail describes an email. Its idempotency key makes scheduling safe to retry.
 type mail struct {
-	key, to, subject string
-	priority         notifyq.Priority
-	delay            time.Duration
-	attempts         int
+	key      string
+	to       string
+	subject  string
+	priority notifyq.Priority
+	delay    time.Duration
+	attempts int
 }
 
 func (m mail) notification() notifyq.Notification {
 	payload, _ := json.Marshal(map[string]string{"subject": m.subject, "text": m.subject + ".\n\nThank you for your order!\n"})
 	return notifyq.Notification{
-		IdempotencyKey: m.key, Recipient: m.to, Channel: notifyq.ChannelEmail, Payload: payload,
-		Priority: m.priority, Delay: m.delay, MaxAttempts: m.attempts,
+		IdempotencyKey: m.key,
+		Recipient:      m.to,
+		Channel:        notifyq.ChannelEmail,
+		Payload:        payload,
+		Priority:       m.priority,
+		Delay:          m.delay,
+		MaxAttempts:    m.attempts,
 	}
 }
 
@@ -122,7 +129,12 @@ func (s *shop) placeOrders(ctx context.Context) error {
 	for i := range 5 {
 		mails = append(mails, mail{key: fmt.Sprintf("alert-%d", i+1), to: "busy@example.test", subject: "Price alert"})
 	}
-	mails = append(mails, mail{key: "password-reset", to: "dan@example.test", subject: "Reset your password", priority: notifyq.PriorityHigh})
+	mails = append(mails, mail{
+		key:      "password-reset",
+		to:       "dan@example.test",
+		subject:  "Reset your password",
+		priority: notifyq.PriorityHigh,
+	})
 	for _, m := range mails {
 		if err := s.send(ctx, m); err != nil {
 			return err

@@ -26,8 +26,10 @@ type shard struct {
 	client *notifyq.Client
 	drain  func() error
 
-	accepted, failed, delivered atomic.Int64
-	keys                        sync.Map
+	accepted  atomic.Int64
+	failed    atomic.Int64
+	delivered atomic.Int64
+	keys      sync.Map
 }
 
 func (s *shard) start(ctx context.Context) (err error) {
@@ -50,7 +52,8 @@ func (s *shard) start(ctx context.Context) (err error) {
 		return err
 	}
 	worker, err := notifyq.NewWorker(s.pool, notifyq.WorkerConfig{
-		Client: s.client, Logger: quiet,
+		Client:    s.client,
+		Logger:    quiet,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(s.deliver)}},
 	})
 	if err != nil {
@@ -91,7 +94,10 @@ func (s *shard) deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt,
 func (s *shard) schedule(ctx context.Context, client *notifyq.Client, tenant string) error {
 	for i := 0; ctx.Err() == nil; i++ {
 		n := notifyq.Notification{
-			IdempotencyKey: fmt.Sprintf("mail-%d", i), Recipient: "ann@example.test", Channel: notifyq.ChannelEmail, Payload: []byte(`{"text":"Hello"}`),
+			IdempotencyKey: fmt.Sprintf("mail-%d", i),
+			Recipient:      "ann@example.test",
+			Channel:        notifyq.ChannelEmail,
+			Payload:        []byte(`{"text":"Hello"}`),
 		}
 		for {
 			call, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)

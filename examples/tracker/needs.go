@@ -17,13 +17,20 @@ import (
 // Need: mention 50 watchers by email, on Slack and on all their devices.
 // The jobs are stored with the issue, all or none.
 
-var mentions = users.Declaration{Title: "Mentions", Policy: optional, Via: []users.Via{
-	{Channel: users.Inbox}, {Channel: slack}, {Channel: push}, emailIfUnread,
-}}
+var mentions = users.Declaration{
+	Title:  "Mentions",
+	Policy: optional,
+	Via: []users.Via{
+		{Channel: users.Inbox}, {Channel: slack}, {Channel: push}, emailIfUnread,
+	},
+}
 
 func (t *tracker) mention(ctx context.Context, tx pgx.Tx, i issue, watchers []string) error {
 	_, err := t.people.In(tx).Notify(ctx, users.Notice{
-		Key: fmt.Sprint("issue-", i.ID), Category: "mention", To: watchers, Data: toJSON(i),
+		Key:      fmt.Sprint("issue-", i.ID),
+		Category: "mention",
+		To:       watchers,
+		Data:     toJSON(i),
 	})
 	return err
 }
@@ -37,7 +44,9 @@ func (t *tracker) addDevice(ctx context.Context, id, token string) error {
 
 func (t *tracker) syncUser(ctx context.Context, tx pgx.Tx, a account) error {
 	return t.people.In(tx).Put(ctx, users.User{
-		ID: a.ID, Name: a.Name, TimeZone: a.Zone,
+		ID:        a.ID,
+		Name:      a.Name,
+		TimeZone:  a.Zone,
 		Addresses: map[notifyq.Channel]string{email: a.Email, slack: a.Slack},
 	})
 }
@@ -88,7 +97,11 @@ func (t *tracker) scheduleSummary(ctx context.Context, day time.Time, everyone [
 	eight := time.Date(day.Year(), day.Month(), day.Day(), 8, 0, 0, 0, time.UTC)
 	for page := range slices.Chunk(everyone, 1000) {
 		if _, err := t.people.Notify(ctx, users.Notice{
-			Key: "summary-" + eight.Format(time.DateOnly), Category: "summary", To: page, SendAt: eight, Local: true,
+			Key:      "summary-" + eight.Format(time.DateOnly),
+			Category: "summary",
+			To:       page,
+			SendAt:   eight,
+			Local:    true,
 		}); err != nil {
 			return err
 		}
@@ -105,12 +118,21 @@ var invoices = users.Declaration{Title: "Invoices", Policy: essential, Via: []us
 
 func (t *tracker) announceComment(ctx context.Context, tx pgx.Tx, c comment, watchers []string) error {
 	_, err := t.people.In(tx).Notify(ctx, users.Notice{
-		Key: fmt.Sprint("comment-", c.ID), Category: "comment", To: watchers, Data: toJSON(c), DigestKey: fmt.Sprint(c.Issue),
+		Key:       fmt.Sprint("comment-", c.ID),
+		Category:  "comment",
+		To:        watchers,
+		Data:      toJSON(c),
+		DigestKey: fmt.Sprint(c.Issue),
 	})
 	return err
 }
 
 func (t *tracker) sendInvoice(ctx context.Context, id string, i invoice) error {
-	_, err := t.people.Notify(ctx, users.Notice{Key: "invoice-" + i.Number, Category: "invoice", To: []string{id}, Data: toJSON(i)})
+	_, err := t.people.Notify(ctx, users.Notice{
+		Key:      "invoice-" + i.Number,
+		Category: "invoice",
+		To:       []string{id},
+		Data:     toJSON(i),
+	})
 	return err
 }

@@ -39,24 +39,28 @@ create table comments (id serial primary key, issue int not null references issu
 type (
 	account struct{ ID, Name, Email, Slack, Zone string }
 	issue   struct {
-		ID         int
-		Title, URL string
+		ID    int
+		Title string
+		URL   string
 	}
 	comment struct {
-		ID, Issue int
-		Text      string
+		ID    int
+		Issue int
+		Text  string
 	}
 	invoice struct {
-		Number       string
-		Seats, Total int
+		Number string
+		Seats  int
+		Total  int
 	}
 )
 
 type tracker struct {
-	pool        *pgxpool.Pool
-	app         *users.App
-	people      *users.Client
-	schema, url string
+	pool   *pgxpool.Pool
+	app    *users.App
+	people *users.Client
+	schema string
+	url    string
 }
 
 func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string, provider notifyq.Provider) (*tracker, error) {
@@ -70,10 +74,19 @@ func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string, pro
 	}
 	p := notifyq.ProviderConfig{Provider: provider}
 	app, err := users.Open(ctx, pool, users.Setup{
-		Config:     users.Config{Templates: set, URL: url, SenderName: func(context.Context, string) string { return "Tracker" }},
-		Client:     notifyq.ClientConfig{Schema: schema},
-		Worker:     notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{email: p, slack: p, push: p}},
-		Categories: map[string]users.Declaration{"mention": mentions, "comment": comments, "summary": summaries, "invoice": invoices},
+		Config: users.Config{
+			Templates:  set,
+			URL:        url,
+			SenderName: func(context.Context, string) string { return "Tracker" },
+		},
+		Client: notifyq.ClientConfig{Schema: schema},
+		Worker: notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{email: p, slack: p, push: p}},
+		Categories: map[string]users.Declaration{
+			"mention": mentions,
+			"comment": comments,
+			"summary": summaries,
+			"invoice": invoices,
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -84,7 +97,11 @@ func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string, pro
 
 // sample returns the nth sample account. The first is Ann's.
 func sample(n int) account {
-	a := account{ID: fmt.Sprint("u", n), Name: fmt.Sprint("Watcher ", n), Email: fmt.Sprintf("watcher%d@example.com", n)}
+	a := account{
+		ID:    fmt.Sprint("u", n),
+		Name:  fmt.Sprint("Watcher ", n),
+		Email: fmt.Sprintf("watcher%d@example.com", n),
+	}
 	a.Slack, a.Zone = fmt.Sprintf("U%08d", n), []string{"America/New_York", "Europe/Berlin", "Asia/Tokyo"}[n%3]
 	if a.ID == signedIn {
 		a.Name, a.Email = "Ann", "ann@example.com"

@@ -34,7 +34,11 @@ func (t *tracker) routes() http.Handler {
 		return t.saveAccount(r.Context(), a)
 	}, "email", "zone"))
 	app.Handle("POST /account/invoice", form("invoice", func(r *http.Request) error {
-		return t.sendInvoice(r.Context(), signedIn, invoice{Number: time.Now().Format("20060102-150405"), Seats: 50, Total: 400})
+		return t.sendInvoice(r.Context(), signedIn, invoice{
+			Number: time.Now().Format("20060102-150405"),
+			Seats:  50,
+			Total:  400,
+		})
 	}))
 	app.Handle("POST /account/delete", form("delete", func(r *http.Request) error { return t.deleteAccount(r.Context(), signedIn) }))
 

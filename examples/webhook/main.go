@@ -93,8 +93,10 @@ func run(ctx context.Context) (err error) {
 	}()
 
 	_, err = client.Schedule(ctx, notifyq.Notification{
-		IdempotencyKey: "order-" + time.Now().String(), Recipient: "+15550100", Channel: notifyq.ChannelSMS,
-		Payload: []byte(`{"text":"Your order is on its way."}`),
+		IdempotencyKey: "order-" + time.Now().String(),
+		Recipient:      "+15550100",
+		Channel:        notifyq.ChannelSMS,
+		Payload:        []byte(`{"text":"Your order is on its way."}`),
 	})
 	if err != nil {
 		return err

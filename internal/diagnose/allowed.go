@@ -17,8 +17,11 @@ func (s *snapshot) refusalProblems() (all []Problem) {
 		i := slices.IndexFunc(all, func(p Problem) bool { return p.Channel == f.Channel })
 		if i < 0 {
 			i, all = len(all), append(all, Problem{
-				Code: ProblemNotAllowed, Level: LevelWarning, Channel: f.Channel, JobID: f.ID,
-				Advice: Advice{Do: "If they should be sent, extend the workers' list and redrive them."},
+				Code:    ProblemNotAllowed,
+				Level:   LevelWarning,
+				Channel: f.Channel,
+				JobID:   f.ID,
+				Advice:  Advice{Do: "If they should be sent, extend the workers' list and redrive them."},
 			})
 		}
 		p := &all[i]

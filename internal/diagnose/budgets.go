@@ -14,7 +14,8 @@ import (
 // budgetAlert is a budget that is nearly or fully used.
 type budgetAlert struct {
 	Channel
-	spender, waiting store.JobSource
+	spender store.JobSource
+	waiting store.JobSource
 }
 
 // budgetExhausted reports whether jobs below HIGH priority must wait.
@@ -58,7 +59,12 @@ func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) (all []bud
 // budgetProblems tells a tenant only that its own jobs wait.
 func (s *snapshot) budgetProblems() (all []Problem) {
 	for _, w := range s.limitWaits {
-		p := Problem{Code: ProblemBudgetExhausted, Level: LevelWarning, Channel: w.Channel, Text: "Due " + w.Channel + " jobs wait for the channel's daily budget."}
+		p := Problem{
+			Code:    ProblemBudgetExhausted,
+			Level:   LevelWarning,
+			Channel: w.Channel,
+			Text:    "Due " + w.Channel + " jobs wait for the channel's daily budget.",
+		}
 		if s.tenant != nil && w.Budget && w.For > 0 && !slices.Contains(all, p) {
 			all = append(all, p)
 		}
@@ -71,9 +77,13 @@ func (s *snapshot) budgetProblems() (all []Problem) {
 
 func (a *budgetAlert) problem(now time.Time) Problem {
 	p := Problem{
-		Code: ProblemBudgetLow, Level: LevelWarning, Channel: a.Name, Tenant: a.spender.Tenant, Category: a.spender.Category,
-		Text:   fmt.Sprintf("%s has used %d of its daily budget of %d.", a.Name, a.BudgetUsed, a.Budget.Daily),
-		Advice: Advice{Do: "If this traffic is expected, raise the budget. Otherwise, stop its source."},
+		Code:     ProblemBudgetLow,
+		Level:    LevelWarning,
+		Channel:  a.Name,
+		Tenant:   a.spender.Tenant,
+		Category: a.spender.Category,
+		Text:     fmt.Sprintf("%s has used %d of its daily budget of %d.", a.Name, a.BudgetUsed, a.Budget.Daily),
+		Advice:   Advice{Do: "If this traffic is expected, raise the budget. Otherwise, stop its source."},
 	}
 	if a.budgetExhausted() {
 		p.Code = ProblemBudgetExhausted
@@ -134,7 +144,8 @@ func describeBudget(s *jobState) Cause {
 		text += ", except for the reserve for HIGH jobs"
 	}
 	return Cause{
-		Text:  text + "." + alsoCovers(channel, s.Job.Channel) + " The job waits at least until " + formatTime(p.End) + ".",
-		Until: p.End, Advice: Advice{Do: "To send the job sooner, raise the channel's budget."},
+		Text:   text + "." + alsoCovers(channel, s.Job.Channel) + " The job waits at least until " + formatTime(p.End) + ".",
+		Until:  p.End,
+		Advice: Advice{Do: "To send the job sooner, raise the channel's budget."},
 	}
 }

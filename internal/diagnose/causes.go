@@ -18,9 +18,11 @@ type Cause struct {
 	Code CauseCode
 	Text string
 	Advice
-	Until          time.Time
-	By, Reason     string
-	JobID, EventID uuid.UUID
+	Until   time.Time
+	By      string
+	Reason  string
+	JobID   uuid.UUID
+	EventID uuid.UUID
 }
 
 // CauseCode identifies the kind of a cause.
@@ -164,13 +166,19 @@ func describeDelivering(s *jobState) Cause {
 		do = checkHungCalls
 	}
 	return Cause{
-		Text: "A worker claimed the job at " + formatTime(s.LockedAt) + " and is processing it.", Until: s.Job.LeasedUntil, By: s.Job.LockedBy,
+		Text:   "A worker claimed the job at " + formatTime(s.LockedAt) + " and is processing it.",
+		Until:  s.Job.LeasedUntil,
+		By:     s.Job.LockedBy,
 		Advice: Advice{Do: do},
 	}
 }
 
 func describeWorkerGone(s *jobState) Cause {
-	c := Cause{Text: "A worker claimed the job at " + formatTime(s.LockedAt), Until: s.Job.LeasedUntil, By: s.Job.LockedBy}
+	c := Cause{
+		Text:  "A worker claimed the job at " + formatTime(s.LockedAt),
+		Until: s.Job.LeasedUntil,
+		By:    s.Job.LockedBy,
+	}
 	if c.Until.After(s.Now) {
 		c.Text += " and is now offline. Another worker will recover the job after its lease expires at " + formatTime(c.Until) + "."
 	} else {
@@ -232,9 +240,12 @@ func describeGroupPaused(s *jobState) Cause {
 		return Cause{Text: "The job's group is being resumed. A worker will make the job due."}
 	}
 	if s.groupPausedInAll {
-		return Cause{Text: "The job's group was paused in all tenants at " + formatTime(s.groupPausedAt) + ".", Advice: Advice{
-			"An operator with access to all tenants must resume or cancel the group.", command(s.Job.Group, "group", "resume", "-all-tenants"),
-		}}
+		return Cause{
+			Text: "The job's group was paused in all tenants at " + formatTime(s.groupPausedAt) + ".",
+			Advice: Advice{
+				"An operator with access to all tenants must resume or cancel the group.", command(s.Job.Group, "group", "resume", "-all-tenants"),
+			},
+		}
 	}
 	return Cause{Text: "The job's group was paused at " + formatTime(s.groupPausedAt) + ".", Advice: resumeGroup(s.Job.Tenant, s.Job.Group)}
 }
@@ -250,7 +261,9 @@ func describeChannelPaused(s *jobState) Cause {
 	paused := cmp.Or(s.PausedWith, s.Job.Channel)
 	return Cause{
 		Text:   "The " + paused + " channel was paused at " + formatTime(s.PausedAt) + "." + alsoCovers(paused, s.Job.Channel),
-		Advice: resumeChannel(paused), By: s.PausedBy.Actor, Reason: s.PausedBy.Reason,
+		Advice: resumeChannel(paused),
+		By:     s.PausedBy.Actor,
+		Reason: s.PausedBy.Reason,
 	}
 }
 
@@ -275,8 +288,9 @@ func describeTenantRate(s *jobState) Cause {
 		waits = fmt.Sprintf("More than %d jobs are ahead of this one, so it waits at least until", store.AheadCap)
 	}
 	return Cause{
-		Text:  fmt.Sprintf("The tenant's send rate is limited to %.7g per second. %s %s.", s.limits.Rate, waits, formatTime(until)),
-		Until: until, Advice: Advice{Do: "To send the job sooner, raise the tenant's rate limit."},
+		Text:   fmt.Sprintf("The tenant's send rate is limited to %.7g per second. %s %s.", s.limits.Rate, waits, formatTime(until)),
+		Until:  until,
+		Advice: Advice{Do: "To send the job sooner, raise the tenant's rate limit."},
 	}
 }
 
@@ -361,8 +375,11 @@ func describeUserTiming(s *jobState) Cause {
 
 func describeCategoryLimit(s *jobState) Cause {
 	if until := s.waitlistOpening; !until.IsZero() {
-		return Cause{Until: until, Text: "The recipient has reached a limit of the " + s.Job.Category + " category. " +
-			"The job waits behind the recipient's earlier jobs, at least until " + formatTime(until) + "."}
+		return Cause{
+			Until: until,
+			Text: "The recipient has reached a limit of the " + s.Job.Category + " category. " +
+				"The job waits behind the recipient's earlier jobs, at least until " + formatTime(until) + ".",
+		}
 	}
 	return s.deferredByCategory("The recipient has reached a limit")
 }
@@ -389,7 +406,8 @@ func (s *jobState) deferredUntil() string {
 
 func describeNoPolicy(s *jobState) Cause {
 	return Cause{
-		Text: "The worker could not read the rules that apply to this job, and tries again every second.", Until: s.Job.NextAttemptAt,
+		Text:   "The worker could not read the rules that apply to this job, and tries again every second.",
+		Until:  s.Job.NextAttemptAt,
 		Advice: Advice{Do: "Look for worker.gate_failed in the worker's log."},
 	}
 }
@@ -438,7 +456,11 @@ func describeRetry(s *jobState) Cause {
 	default:
 		text = count(int(job.AttemptCount), "attempt") + " failed."
 	}
-	return Cause{Text: text + " The next attempt is at " + formatTime(job.NextAttemptAt) + sooner + ".", Until: job.NextAttemptAt, Advice: advice}
+	return Cause{
+		Text:   text + " The next attempt is at " + formatTime(job.NextAttemptAt) + sooner + ".",
+		Until:  job.NextAttemptAt,
+		Advice: advice,
+	}
 }
 
 func describeNotDue(s *jobState) Cause {
@@ -453,7 +475,9 @@ func describeNotDue(s *jobState) Cause {
 
 // badEndings keep the first cause from reading like a success, because many callers show only that one.
 var badEndings = map[CauseCode]string{
-	CauseBounced: ", but it bounced", CauseDropped: ", but it was dropped", CauseComplained: ", but it was reported as spam",
+	CauseBounced:    ", but it bounced",
+	CauseDropped:    ", but it was dropped",
+	CauseComplained: ", but it was reported as spam",
 }
 
 // Unconfirmed is the caveat in the text of a sent job without a delivery report.
@@ -542,7 +566,9 @@ func (s *jobState) redrive(do string) Advice {
 }
 
 var cancelledBecause = map[string]string{
-	reasonRetracted: "its notice was retracted", reasonReplaced: "a newer notification replaced it", reasonGroupCancelled: "its group was cancelled",
+	reasonRetracted:      "its notice was retracted",
+	reasonReplaced:       "a newer notification replaced it",
+	reasonGroupCancelled: "its group was cancelled",
 }
 
 func describeCancelled(s *jobState) Cause {

@@ -43,7 +43,11 @@ func (r Reader) channels(ctx context.Context, withWaits bool) ([]Channel, []tena
 	}
 	channels := make([]Channel, len(rows))
 	for i := range rows {
-		channels[i] = Channel{ChannelRow: rows[i], Workers: workersOf(rows[i].Name, workers).running, ReadyLag: rows[i].Lag}
+		channels[i] = Channel{
+			ChannelRow: rows[i],
+			Workers:    workersOf(rows[i].Name, workers).running,
+			ReadyLag:   rows[i].Lag,
+		}
 	}
 	waits, err := r.excludeHeld(ctx, channels, withWaits)
 	if err == nil {

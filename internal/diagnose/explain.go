@@ -145,8 +145,9 @@ func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
 
 // turn estimates how many of a tenant's jobs start before a due job. They share its rate, and on one channel its quota.
 type turn struct {
-	inTenant, inChannel int
-	capped              bool // the counts are lower bounds
+	inTenant  int
+	inChannel int
+	capped    bool // the counts are lower bounds
 }
 
 func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {

@@ -36,7 +36,14 @@ func (s *snapshot) report() Health {
 		problems = problemsForTenant(problems)
 	}
 	slices.SortStableFunc(problems, func(a, b Problem) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
-	h := Health{Level: LevelOK, CheckedAt: s.now, Problems: problems, Reminders: s.reminders(), Unchecked: s.unchecked, Channels: s.channels}
+	h := Health{
+		Level:     LevelOK,
+		CheckedAt: s.now,
+		Problems:  problems,
+		Reminders: s.reminders(),
+		Unchecked: s.unchecked,
+		Channels:  s.channels,
+	}
 	if len(problems) > 0 {
 		h.Level = problems[0].Level
 	}
@@ -48,8 +55,10 @@ func (s *snapshot) workersKnown() bool { return !slices.Contains(s.unchecked, "w
 func (s *snapshot) databaseProblems() (all []Problem) {
 	if len(s.unchecked) > 0 {
 		all = append(all, Problem{
-			Code: ProblemUnchecked, Level: LevelUnknown, Advice: Advice{Do: "Check the database's availability, load and locks."},
-			Text: "Some checks did not complete because " + s.whyUnchecked() + ": " + strings.Join(s.unchecked, ", ") + ".",
+			Code:   ProblemUnchecked,
+			Level:  LevelUnknown,
+			Advice: Advice{Do: "Check the database's availability, load and locks."},
+			Text:   "Some checks did not complete because " + s.whyUnchecked() + ": " + strings.Join(s.unchecked, ", ") + ".",
 		})
 	}
 	p := Problem{Code: ProblemWritesBlocked, Level: LevelWarning}
@@ -86,7 +95,10 @@ func (s *snapshot) workerProblems() (all []Problem) {
 	}
 	if !slices.ContainsFunc(s.workers, func(w store.KnownWorker) bool { return w.Alive }) {
 		all = append(all, Problem{
-			Code: ProblemNoWorker, Level: LevelCritical, Text: "No running workers are registered.", Advice: Advice{Do: "Start a worker to deliver jobs."},
+			Code:   ProblemNoWorker,
+			Level:  LevelCritical,
+			Text:   "No running workers are registered.",
+			Advice: Advice{Do: "Start a worker to deliver jobs."},
 		})
 	}
 	var frozen, killed []*store.KnownWorker
@@ -110,7 +122,9 @@ func (s *snapshot) workerProblems() (all []Problem) {
 
 func offlineProblem(workers []*store.KnownWorker, what, advice string) Problem {
 	p := Problem{
-		Code: ProblemWorkersOffline, Level: LevelWarning, Count: len(workers),
+		Code:   ProblemWorkersOffline,
+		Level:  LevelWarning,
+		Count:  len(workers),
 		Advice: Advice{Do: "Claimed jobs are recovered when their leases expire. " + advice},
 	}
 	var names []string
@@ -231,10 +245,14 @@ func (s *snapshot) stalledProblems() (all []Problem) {
 			do = checkHungCalls
 		}
 		all = append(all, Problem{
-			Code: ProblemJobsStalled, Level: s.lagLevel(s.now.Sub(c.Since)), Channel: c.Channel, Count: c.Jobs,
-			Since: c.Since, JobID: c.Job,
-			Text:   "Workers claimed " + count(c.Jobs, c.Channel+" job") + " but have recorded no result.",
-			Advice: Advice{Do: do},
+			Code:    ProblemJobsStalled,
+			Level:   s.lagLevel(s.now.Sub(c.Since)),
+			Channel: c.Channel,
+			Count:   c.Jobs,
+			Since:   c.Since,
+			JobID:   c.Job,
+			Text:    "Workers claimed " + count(c.Jobs, c.Channel+" job") + " but have recorded no result.",
+			Advice:  Advice{Do: do},
 		})
 	}
 	return all
@@ -244,9 +262,13 @@ func (s *snapshot) stalledProblems() (all []Problem) {
 func (s *snapshot) limitProblems() (all []Problem) {
 	for _, o := range s.oversized[:min(len(s.oversized), maxLimitProblems/2)] {
 		all = append(all, Problem{
-			Code: ProblemTenantLimited, Level: LevelWarning, Tenant: o.Tenant, Channel: o.Channel, Count: o.Jobs,
-			Text:   "Tenant " + o.Tenant + " has " + count(o.Jobs, "job") + " with more addresses than its whole " + o.Channel + " quota allows.",
-			Advice: Advice{Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise."},
+			Code:    ProblemTenantLimited,
+			Level:   LevelWarning,
+			Tenant:  o.Tenant,
+			Channel: o.Channel,
+			Count:   o.Jobs,
+			Text:    "Tenant " + o.Tenant + " has " + count(o.Jobs, "job") + " with more addresses than its whole " + o.Channel + " quota allows.",
+			Advice:  Advice{Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise."},
 		})
 	}
 	for _, w := range slices.SortedStableFunc(slices.Values(s.limitWaits), func(a, b tenant.Wait) int { return cmp.Compare(b.For, a.For) }) {
@@ -288,14 +310,17 @@ func (s *snapshot) policyProblems() (all []Problem) {
 	}
 	for _, name := range slices.Compact(names[category.WaitLink]) {
 		all = append(all, Problem{
-			Code: ProblemLinkMissing, Level: LevelWarning, Category: name,
-			Text:   "Jobs of the " + name + " category are not being sent, because they have the unsubscribe placeholder and no policy gives them a link.",
-			Advice: enableLinks(name),
+			Code:     ProblemLinkMissing,
+			Level:    LevelWarning,
+			Category: name,
+			Text:     "Jobs of the " + name + " category are not being sent, because they have the unsubscribe placeholder and no policy gives them a link.",
+			Advice:   enableLinks(name),
 		})
 	}
 	for _, name := range slices.Compact(names[category.WaitUnusable]) {
 		all = append(all, Problem{
-			Code: ProblemPolicyUnusable, Level: LevelWarning,
+			Code:   ProblemPolicyUnusable,
+			Level:  LevelWarning,
 			Text:   "Jobs of the " + name + " category are not being sent, because a worker cannot apply its policy.",
 			Advice: searchPolicyLogs,
 		})
@@ -307,9 +332,13 @@ func (s *snapshot) resultProblems() (all []Problem) {
 	for _, r := range s.results {
 		failing := r.Failed + r.Retrying
 		p := Problem{
-			Code: ProblemChannelFailing, Level: LevelWarning, Channel: r.Channel, Count: failing, Advice: Advice{Do: "Check the jobs' last errors."},
-			JobID: r.RetryingJob,
-			Text:  fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.", r.Channel, r.Failed, r.Retrying, r.Sent),
+			Code:    ProblemChannelFailing,
+			Level:   LevelWarning,
+			Channel: r.Channel,
+			Count:   failing,
+			Advice:  Advice{Do: "Check the jobs' last errors."},
+			JobID:   r.RetryingJob,
+			Text:    fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.", r.Channel, r.Failed, r.Retrying, r.Sent),
 		}
 		if r.Replaced > 0 {
 			p.Text += fmt.Sprintf(" Fallbacks have taken the place of %d.", r.Replaced)
@@ -334,9 +363,13 @@ func (s *snapshot) unexplainedRefusals(others []Problem) (all []Problem) {
 			continue
 		}
 		all = append(all, Problem{
-			Code: ProblemChannelFailing, Level: LevelWarning, Channel: r.Channel, Count: r.Refused, JobID: r.RetryingJob,
-			Text:   "The provider has refused " + count(r.Refused, r.Channel+" job") + ", and no recent job was sent.",
-			Advice: Advice{Do: "Check the provider's settings and account."},
+			Code:    ProblemChannelFailing,
+			Level:   LevelWarning,
+			Channel: r.Channel,
+			Count:   r.Refused,
+			JobID:   r.RetryingJob,
+			Text:    "The provider has refused " + count(r.Refused, r.Channel+" job") + ", and no recent job was sent.",
+			Advice:  Advice{Do: "Check the provider's settings and account."},
 		})
 	}
 	return all
@@ -346,7 +379,10 @@ func (s *snapshot) unexplainedRefusals(others []Problem) (all []Problem) {
 func (s *snapshot) optOutProblems() (all []Problem) {
 	for _, r := range s.rejected {
 		all = append(all, Problem{
-			Code: ProblemReportsRejected, Level: LevelWarning, Tenant: r.Tenant, Since: r.Since,
+			Code:   ProblemReportsRejected,
+			Level:  LevelWarning,
+			Tenant: r.Tenant,
+			Since:  r.Since,
 			Text:   "Requests to the " + r.Provider + " report webhook fail authentication, and no authentic report has arrived since.",
 			Advice: Advice{Do: "Compare the webhook's key or token with the vendor's. Bounces and opt-outs are lost when the vendor stops retrying."},
 		})
@@ -354,9 +390,12 @@ func (s *snapshot) optOutProblems() (all []Problem) {
 	for _, r := range s.results {
 		if r.Unlinked > 0 {
 			all = append(all, Problem{
-				Code: ProblemLinkMissing, Level: LevelWarning, Channel: r.Channel, Count: r.Unlinked,
-				Text:   "The unsubscribe placeholder was sent as text in " + count(r.Unlinked, "recent "+r.Channel+" job") + ".",
-				Advice: Advice{Do: "Give the jobs a category whose policy enables unsubscribe links, or remove the placeholder."},
+				Code:    ProblemLinkMissing,
+				Level:   LevelWarning,
+				Channel: r.Channel,
+				Count:   r.Unlinked,
+				Text:    "The unsubscribe placeholder was sent as text in " + count(r.Unlinked, "recent "+r.Channel+" job") + ".",
+				Advice:  Advice{Do: "Give the jobs a category whose policy enables unsubscribe links, or remove the placeholder."},
 			})
 		}
 	}
@@ -367,9 +406,12 @@ func (s *snapshot) redriveProblems() (all []Problem) {
 	for i := range s.redrives {
 		if r := &s.redrives[i]; r.State == redriveFailed {
 			all = append(all, Problem{
-				Code: ProblemRedriveFailed, Level: LevelWarning, Channel: r.Channel, Count: r.Total - r.Done,
-				Text:   "A redrive stopped at a job that could not be requeued.",
-				Advice: Advice{"To skip that job, resume the redrive.", command(r.ID.String(), "redrives", "resume")},
+				Code:    ProblemRedriveFailed,
+				Level:   LevelWarning,
+				Channel: r.Channel,
+				Count:   r.Total - r.Done,
+				Text:    "A redrive stopped at a job that could not be requeued.",
+				Advice:  Advice{"To skip that job, resume the redrive.", command(r.ID.String(), "redrives", "resume")},
 			})
 		}
 	}
@@ -404,7 +446,13 @@ func (s *snapshot) failureProblems() (all []Problem) {
 // failureProblem counts the failures that are their request's outcome. Its advice accounts for every job that its command
 // would requeue.
 func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
-	p := Problem{Code: ProblemJobsFailed, Level: LevelWarning, Channel: kind.Channel, Status: kind.Status, Error: kind.Error}
+	p := Problem{
+		Code:    ProblemJobsFailed,
+		Level:   LevelWarning,
+		Channel: kind.Channel,
+		Status:  kind.Status,
+		Error:   kind.Error,
+	}
 	ambiguous := false
 	redrivable := 0
 	others := 0
@@ -457,28 +505,38 @@ func (s *snapshot) eventProblems() (all []Problem) {
 	}
 	for _, e := range s.endpoints {
 		add(!e.DisabledAt.IsZero(), Problem{
-			Code: ProblemEndpointDisabled, Endpoint: e.Name, Since: e.DisabledAt, Advice: enableEndpoint(e.Name),
-			Text: endpointDisabledText(e.Name),
+			Code:     ProblemEndpointDisabled,
+			Endpoint: e.Name,
+			Since:    e.DisabledAt,
+			Advice:   enableEndpoint(e.Name),
+			Text:     endpointDisabledText(e.Name),
 		})
 		add(e.DisabledAt.IsZero() && e.Failures >= repeatedFailures, Problem{
-			Code: ProblemEventsFailing, Endpoint: e.Name, Since: e.FailingSince,
-			Text:   endpointFailingText(e.Name, e.Failures),
-			Advice: Advice{Do: "Check its logs and the webhook.failed log events."},
+			Code:     ProblemEventsFailing,
+			Endpoint: e.Name,
+			Since:    e.FailingSince,
+			Text:     endpointFailingText(e.Name, e.Failures),
+			Advice:   Advice{Do: "Check its logs and the webhook.failed log events."},
 		})
 	}
 	for _, n := range s.outbox.Failing { // message brokers have no endpoint row
 		add(n > 0 && len(all) == 0, Problem{
-			Code: ProblemEventsFailing, Count: int(n), Text: "Publishing has failed repeatedly for " + countEvents(n, "event") + ".",
+			Code:   ProblemEventsFailing,
+			Count:  int(n),
+			Text:   "Publishing has failed repeatedly for " + countEvents(n, "event") + ".",
 			Advice: Advice{Do: "Check the webhook endpoint or message broker."},
 		})
 	}
 	add(s.outbox.OldestDue >= 2*s.LagWarning, Problem{ // as in the NotifyqOutboxLag alert
-		Code: ProblemEventsLagging, Count: int(s.outbox.Pending), Since: s.now.Add(-s.outbox.OldestDue),
+		Code:   ProblemEventsLagging,
+		Count:  int(s.outbox.Pending),
+		Since:  s.now.Add(-s.outbox.OldestDue),
 		Text:   "Publishing is lagging, with " + countEvents(s.outbox.Pending, "pending event") + ".",
 		Advice: Advice{Do: "Check that a relay is running and can reach its destination."},
 	})
 	add(s.requestsOverdue, Problem{
-		Code: ProblemEventsLagging, Text: "Finished requests are waiting for their events.",
+		Code:   ProblemEventsLagging,
+		Text:   "Finished requests are waiting for their events.",
 		Advice: Advice{Do: "Check that a worker with RequestEvents is running. Without one, the events are discarded after an hour."},
 	})
 	parked := s.outbox.Parked
@@ -486,7 +544,9 @@ func (s *snapshot) eventProblems() (all []Problem) {
 		parked -= s.outbox.Disabled // reported above
 	}
 	add(parked > 0, Problem{
-		Code: ProblemEventsParked, Count: int(parked), Text: countEvents(parked, "parked event") + " will not be retried.",
+		Code:   ProblemEventsParked,
+		Count:  int(parked),
+		Text:   countEvents(parked, "parked event") + " will not be retried.",
 		Advice: Advice{"Fix the cause, then redrive the events.", "notifyq events redrive -all"},
 	})
 	return all
@@ -513,13 +573,18 @@ func (s *snapshot) webhookProblems() []Problem {
 	all := s.secretProblems()
 	if lag := s.outbox.DeliveryLag; lag > 0 && s.webhooksHeld() {
 		all = append(all, Problem{
-			Code: ProblemWebhooksHeld, Level: LevelWarning, Since: s.now.Add(-lag),
+			Code:   ProblemWebhooksHeld,
+			Level:  LevelWarning,
+			Since:  s.now.Add(-lag),
 			Text:   "Deliveries to tenants' webhook endpoints are held back, because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).",
 			Advice: Advice{Do: "On a copy of production, this is intended. In production, use a list for each channel instead."},
 		})
 	} else if lag >= 2*s.LagWarning {
 		all = append(all, Problem{
-			Code: ProblemEventsLagging, Level: LevelWarning, Since: s.now.Add(-lag), Text: "Deliveries to tenants' webhook endpoints are lagging.",
+			Code:   ProblemEventsLagging,
+			Level:  LevelWarning,
+			Since:  s.now.Add(-lag),
+			Text:   "Deliveries to tenants' webhook endpoints are lagging.",
 			Advice: Advice{Do: "Check that a worker is running with ENCRYPTION_KEYS or WorkerConfig.TenantWebhooks."},
 		})
 	}

@@ -15,17 +15,27 @@ import (
 // Hold is an open circuit or a lowered rate. The fields are documented on notifyq.Hold.
 type Hold struct {
 	holdtext.Hold
-	JobID          uuid.UUID
-	Since, ProbeAt time.Time
+	JobID   uuid.UUID
+	Since   time.Time
+	ProbeAt time.Time
 }
 
 // HoldFromRow converts a stored hold.
 func HoldFromRow(r *store.HoldRow) Hold {
-	h := Hold{JobID: r.Job, Since: r.Since, Hold: holdtext.Hold{
-		Channel: r.Channel, Scope: breaker.KindName(r.Kind), Tenant: r.Tenant,
-		AllTenants:  r.Kind == store.ScopeDestination || r.Kind == store.ScopeProvider,
-		CircuitOpen: r.Open, Cause: r.Cause, Provider: r.Provider, FailedOver: r.FailedOver,
-	}}
+	h := Hold{
+		JobID: r.Job,
+		Since: r.Since,
+		Hold: holdtext.Hold{
+			Channel:     r.Channel,
+			Scope:       breaker.KindName(r.Kind),
+			Tenant:      r.Tenant,
+			AllTenants:  r.Kind == store.ScopeDestination || r.Kind == store.ScopeProvider,
+			CircuitOpen: r.Open,
+			Cause:       r.Cause,
+			Provider:    r.Provider,
+			FailedOver:  r.FailedOver,
+		},
+	}
 	if h.Scope == "destination" {
 		h.Destination = r.Destination
 	}
@@ -227,8 +237,15 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) (all []Pro
 		}
 		firsts = append(firsts, h)
 		all = append(all, Problem{
-			Code: ProblemJobsHeld, Level: LevelWarning, Channel: channel, Tenant: h.Tenant, JobID: h.JobID, Since: h.Since, Count: 1,
-			Text: h.Summary() + ".", Advice: Advice{Do: "Check the last error. Delivery resumes when a probe succeeds."},
+			Code:    ProblemJobsHeld,
+			Level:   LevelWarning,
+			Channel: channel,
+			Tenant:  h.Tenant,
+			JobID:   h.JobID,
+			Since:   h.Since,
+			Count:   1,
+			Text:    h.Summary() + ".",
+			Advice:  Advice{Do: "Check the last error. Delivery resumes when a probe succeeds."},
 		})
 	}
 	for i := range all {

@@ -145,9 +145,12 @@ func (s *snapshot) hookProblems() (all []Problem) {
 	for _, m := range s.missingFiles[:min(len(s.missingFiles), maxLimitProblems)] {
 		base, _, _ := strings.Cut(strings.ToLower(m.Channel), ".")
 		all = append(all, Problem{
-			Code: ProblemTemplateMissing, Level: LevelWarning, Category: m.Category, Channel: m.Channel,
-			Text:   "The category " + m.Category + " has the channel " + m.Channel + ", but its template has no file for it in the default language.",
-			Advice: Advice{Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category."},
+			Code:     ProblemTemplateMissing,
+			Level:    LevelWarning,
+			Category: m.Category,
+			Channel:  m.Channel,
+			Text:     "The category " + m.Category + " has the channel " + m.Channel + ", but its template has no file for it in the default language.",
+			Advice:   Advice{Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category."},
 		})
 	}
 	for _, w := range s.hookWaits {

@@ -26,9 +26,14 @@ type Problem struct {
 	Since time.Time
 	Count int
 
-	Channel, Tenant, Endpoint, Status, Error string
-	Group, Category                          string
-	JobID                                    uuid.UUID
+	Channel  string
+	Tenant   string
+	Endpoint string
+	Status   string
+	Error    string
+	Group    string
+	Category string
+	JobID    uuid.UUID
 }
 
 // Level is the severity of a problem.

@@ -31,8 +31,10 @@ func (s *snapshot) reminders() (all []Reminder) {
 		return all // the retention periods are unknown, as they always are to a tenant
 	}
 	for _, history := range []struct {
-		rows                 int
-		what, setting, field string
+		rows    int
+		what    string
+		setting string
+		field   string
 	}{
 		{s.upkeep.Jobs, "finished jobs", "RETENTION_DAYS", "Retention"},
 		{s.upkeep.Events, "events", "EVENT_RETENTION_DAYS", "EventRetention"},

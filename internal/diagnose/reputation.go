@@ -21,10 +21,13 @@ const (
 // reputationRule uses the thresholds of the alert rules. They are below the rates at which vendors review an account:
 // 5% for bounces and 0.1% for complaints.
 type reputationRule struct {
-	code              ProblemCode
-	name, state, fix  string
-	least             int
-	warning, critical float64
+	code     ProblemCode
+	name     string
+	state    string
+	fix      string
+	least    int
+	warning  float64
+	critical float64
 }
 
 var reputationRules = []reputationRule{
@@ -161,7 +164,11 @@ func (r *reputationRule) channelAlarms(s *snapshot, named []Problem) (all []Prob
 	for i := range s.channels {
 		name, rates := s.channels[i].Name, s.channels[i].Reports
 		rates.Sent = max(rates.Sent, s.countedSent(name))
-		p, percent, high := r.judge(name, store.DeliveryCounts{Sent: rates.Sent, HardBounced: rates.Bounced, Complained: rates.Complained})
+		p, percent, high := r.judge(name, store.DeliveryCounts{
+			Sent:        rates.Sent,
+			HardBounced: rates.Bounced,
+			Complained:  rates.Complained,
+		})
 		left := p.Count
 		for j := range named {
 			if named[j].Channel == name {

@@ -48,7 +48,9 @@ func (s *jobState) relatedMayBeSent() bool {
 	return !expiresBy(j, s.Now) && (j.WaitsFor == store.WaitsForGroup || !expiresBy(j, j.NextAttemptAt))
 }
 
-func expiresBy(j *store.Job, t time.Time) bool { return !j.ExpiresAt.IsZero() && !j.ExpiresAt.After(t) }
+func expiresBy(j *store.Job, t time.Time) bool {
+	return !j.ExpiresAt.IsZero() && !j.ExpiresAt.After(t)
+}
 
 func undelivered(j *store.Job) bool {
 	return CauseCode(j.DeliveryState) == CauseBounced || CauseCode(j.DeliveryState) == CauseDropped

@@ -37,7 +37,13 @@ func (s *snapshot) settingProblems() (all []Problem) {
 			continue
 		}
 		reported[key.Name] = true
-		p := Problem{Code: ProblemSettingsDiffer, Level: LevelWarning, Channel: key.Channel, Count: len(values), Text: key.Name}
+		p := Problem{
+			Code:    ProblemSettingsDiffer,
+			Level:   LevelWarning,
+			Channel: key.Channel,
+			Count:   len(values),
+			Text:    key.Name,
+		}
 		if key.Field != "" {
 			p.Text += " (" + key.Field + " in Go)"
 		}
@@ -141,9 +147,14 @@ func (s *snapshot) secretProblems() (all []Problem) {
 			endpoint += " of tenant " + e.Tenant
 		}
 		all = append(all, Problem{
-			Code: ProblemSecretUnreadable, Level: LevelWarning, Tenant: e.Tenant, Endpoint: e.Name, Count: e.Deliveries, Since: e.Since,
-			Text:   "Deliveries to " + endpoint + " are waiting, because a worker cannot decrypt its secret.",
-			Advice: Advice{Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. If that key is lost, rotate the endpoint's secret."},
+			Code:     ProblemSecretUnreadable,
+			Level:    LevelWarning,
+			Tenant:   e.Tenant,
+			Endpoint: e.Name,
+			Count:    e.Deliveries,
+			Since:    e.Since,
+			Text:     "Deliveries to " + endpoint + " are waiting, because a worker cannot decrypt its secret.",
+			Advice:   Advice{Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. If that key is lost, rotate the endpoint's secret."},
 		})
 	}
 	return all

@@ -27,7 +27,8 @@ const (
 
 // HealthParams configures [Reader.Health]. Both durations are required.
 type HealthParams struct {
-	LagWarning, LagCritical time.Duration
+	LagWarning  time.Duration
+	LagCritical time.Duration
 	// Own holds settings of the caller that are compared even though it is not registered.
 	Own []registration.Setting
 	// MissingFiles is nil unless the caller has users and templates.
@@ -158,55 +159,85 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 	others = []healthCheck{
 		{name: "database", load: func() error { return r.checkWritable(ctx, s) }},
 		{name: "workers", load: func() error { return r.checkWorkers(ctx, s) }},
-		{name: "holds", load: func() (err error) { s.holds, err = r.holds(ctx); return err }},
-		{name: "redrives", load: func() (err error) { s.redrives, err = r.Store.Redrives(ctx, r.Pool, r.Tenant); return err }},
+		{
+			name: "holds",
+			load: func() (err error) {
+				s.holds, err = r.holds(ctx)
+				return err
+			},
+		},
+		{
+			name: "redrives",
+			load: func() (err error) {
+				s.redrives, err = r.Store.Redrives(ctx, r.Pool, r.Tenant)
+				return err
+			},
+		},
 		{name: "failures", load: func() error { return r.checkFailures(ctx, s) }},
 	}
 	if r.Tenant == nil && s.MissingFiles != nil {
-		others = append(others, healthCheck{name: "templates", load: func() (err error) { s.missingFiles, err = s.MissingFiles(ctx); return err }})
+		others = append(others, healthCheck{
+			name: "templates",
+			load: func() (err error) {
+				s.missingFiles, err = s.MissingFiles(ctx)
+				return err
+			},
+		})
 	}
 	if r.Tenant == nil {
 		others = append(others, healthCheck{name: "events", load: func() error { return r.checkEvents(ctx, s) }})
 	} else {
-		others = append(others, healthCheck{name: "events", load: func() (err error) {
-			if s.webhooks, err = r.Store.EndpointsOfTenant(ctx, r.Pool, *r.Tenant); err == nil && len(s.webhooks) > 0 {
-				s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, r.Tenant)
-			}
-			return err
-		}})
+		others = append(others, healthCheck{
+			name: "events",
+			load: func() (err error) {
+				if s.webhooks, err = r.Store.EndpointsOfTenant(ctx, r.Pool, *r.Tenant); err == nil && len(s.webhooks) > 0 {
+					s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, r.Tenant)
+				}
+				return err
+			},
+		})
 	}
 	return others, []healthCheck{
-		{name: "channels", load: func() (err error) {
-			if s.channels, s.limitWaits, err = r.channels(ctx, true); err == nil {
-				s.limitWaits, err = r.withoutPurges(ctx, s.limitWaits)
-			}
-			if err == nil {
-				s.policyWaits, err = r.Store.PolicyWaits(ctx, r.Pool, "", maxPolicyWaits)
-			}
-			if err == nil {
-				s.hookWaits, err = r.hookWaits(ctx, s.channels)
-			}
-			if err == nil {
-				s.budgets, err = r.budgetAlerts(ctx, s.channels)
-			}
-			if err == nil {
-				s.oversized, err = r.oversizedJobs(ctx, s.channels)
-			}
-			return err
-		}},
-		{name: "leases", load: func() (err error) {
-			s.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, s.LagWarning, min(hungAfter, s.LagCritical))
-			return err
-		}},
-		{name: "deliveries", load: func() (err error) {
-			if s.results, err = r.Store.Results(ctx, r.Pool, r.Tenant, recentWindow); err == nil {
-				s.rejected, err = r.Store.Rejections(ctx, r.Pool, r.Tenant)
-			}
-			if err == nil {
-				s.reputations, err = r.Store.Reputations(ctx, r.Pool, r.Tenant, fewestBounces, fewestComplaints)
-			}
-			return err
-		}},
+		{
+			name: "channels",
+			load: func() (err error) {
+				if s.channels, s.limitWaits, err = r.channels(ctx, true); err == nil {
+					s.limitWaits, err = r.withoutPurges(ctx, s.limitWaits)
+				}
+				if err == nil {
+					s.policyWaits, err = r.Store.PolicyWaits(ctx, r.Pool, "", maxPolicyWaits)
+				}
+				if err == nil {
+					s.hookWaits, err = r.hookWaits(ctx, s.channels)
+				}
+				if err == nil {
+					s.budgets, err = r.budgetAlerts(ctx, s.channels)
+				}
+				if err == nil {
+					s.oversized, err = r.oversizedJobs(ctx, s.channels)
+				}
+				return err
+			},
+		},
+		{
+			name: "leases",
+			load: func() (err error) {
+				s.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, s.LagWarning, min(hungAfter, s.LagCritical))
+				return err
+			},
+		},
+		{
+			name: "deliveries",
+			load: func() (err error) {
+				if s.results, err = r.Store.Results(ctx, r.Pool, r.Tenant, recentWindow); err == nil {
+					s.rejected, err = r.Store.Rejections(ctx, r.Pool, r.Tenant)
+				}
+				if err == nil {
+					s.reputations, err = r.Store.Reputations(ctx, r.Pool, r.Tenant, fewestBounces, fewestComplaints)
+				}
+				return err
+			},
+		},
 	}
 }
 

@@ -67,8 +67,9 @@ func (s *jobState) wait() Wait {
 
 // partition identifies the jobs that share a result. priority is set only for a delay.
 type partition struct {
-	tenant, channel string
-	priority        int16
+	tenant   string
+	channel  string
+	priority int16
 }
 
 // waitLoader reads once what the jobs of a list share.

@@ -31,7 +31,8 @@ const (
 
 // Target holds the names that an operator action was given. Empty names are ignored.
 type Target struct {
-	Tenants, Channels []string
+	Tenants  []string
+	Channels []string
 	// Covering is set if the action also applies to the subchannels of Channels.
 	Covering bool
 	// Resumed is a channel that was resumed. Other pauses may still cover it or its subchannels.
@@ -384,7 +385,15 @@ func (s *snapshot) warningProblems() (all []Problem) {
 		if names := misspelling.FindAllString(details, maxWarnings); names != nil {
 			text += ", such as " + strings.Join(names, " and ")
 		}
-		all = append(all, Problem{Code: code, Level: LevelWarning, Channel: channel, Count: w.Jobs, JobID: w.Job, Text: text + ".", Advice: Advice{Do: do}})
+		all = append(all, Problem{
+			Code:    code,
+			Level:   LevelWarning,
+			Channel: channel,
+			Count:   w.Jobs,
+			JobID:   w.Job,
+			Text:    text + ".",
+			Advice:  Advice{Do: do},
+		})
 	}
 	for i := range s.results {
 		r := &s.results[i]

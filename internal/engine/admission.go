@@ -124,7 +124,12 @@ func (s *starter) admitOnce(ctx context.Context, jobs []*Job, canStart int) (dec
 				switch {
 				case a.OverQuota: // the recorder ends its claim
 				case !a.Admitted:
-					deferrals = append(deferrals, store.Deferral{ID: jobs[i].ID, Token: jobs[i].Token, Due: a.At, Book: a.Reserve})
+					deferrals = append(deferrals, store.Deferral{
+						ID:    jobs[i].ID,
+						Token: jobs[i].Token,
+						Due:   a.At,
+						Book:  a.Reserve,
+					})
 				case a.Reserve != nil:
 					reserve = append(reserve, *a.Reserve)
 					jobs[i].admittedAt = sent.Add(a.At.Sub(now))
@@ -144,7 +149,11 @@ func (s *starter) requests(jobs []*Job, canStart int) (requests []ratelimit.Requ
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	for i, j := range jobs {
 		a := ratelimit.Request{
-			JobID: j.ID, Partner: j.Partner(), Key: s.limits.Key(j.Tenant, j.RecipientKey), Channel: j.Channel, CanStart: i < canStart,
+			JobID:    j.ID,
+			Partner:  j.Partner(),
+			Key:      s.limits.Key(j.Tenant, j.RecipientKey),
+			Channel:  j.Channel,
+			CanStart: i < canStart,
 			// On the first attempt, any earlier claim must have been released before the call.
 			Unstarted: j.AttemptCount == 1 && j.RedriveCount == 0,
 			Recount:   j.admissionExpired || j.Recovered,
@@ -277,7 +286,13 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 		j.verdict = presend.Verdict{Action: presend.Cancel, Reason: "category_limit"}
 	} else {
 		quota, delay := j.verdict.Quota, time.Until(a.At)-time.Duration(s.e.clockOffset.Load())
-		j.verdict = presend.Verdict{Action: presend.Wait, Reason: quota.WaitsFor, Until: a.At, Delay: delay, Recorded: quota.Refusal(j.Claimed, a.At, delay)}
+		j.verdict = presend.Verdict{
+			Action:   presend.Wait,
+			Reason:   quota.WaitsFor,
+			Until:    a.At,
+			Delay:    delay,
+			Recorded: quota.Refusal(j.Claimed, a.At, delay),
+		}
 	}
 	s.e.stop(j)
 }
@@ -342,7 +357,10 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 		j.admittedAt = slot
 		admitted = append(admitted, j)
 	}
-	e.jobs.setAdmitted(slices.DeleteFunc(soon, func(j *Job) bool { _, ok := first[j.ID]; return !ok }), slot)
+	e.jobs.setAdmitted(slices.DeleteFunc(soon, func(j *Job) bool {
+		_, ok := first[j.ID]
+		return !ok
+	}), slot)
 	return admitted, rest, nil
 }
 

@@ -96,9 +96,11 @@ const probeSubqueue = "#"
 
 // tenantLoad counts one tenant's jobs in a channel.
 type tenantLoad struct {
-	jobs, running  int
-	weight, starts int
-	waiting        [high + 1]int
+	jobs    int
+	running int
+	weight  int
+	starts  int
+	waiting [high + 1]int
 }
 
 func newChannelState(cfg Config, cc ChannelConfig) *channelState {

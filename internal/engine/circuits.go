@@ -132,7 +132,10 @@ func (e *Engine) Outages() (outages []store.OpenCircuit) {
 	e.jobs.mu.Lock()
 	defer e.jobs.mu.Unlock()
 	for _, ch := range e.claimer.channels {
-		works := func(p *provider) bool { _, _, down := p.breaker.Outage(); return !down }
+		works := func(p *provider) bool {
+			_, _, down := p.breaker.Outage()
+			return !down
+		}
 		if probeAt, job, ok := ch.failover[0].breaker.Outage(); ok && !slices.ContainsFunc(ch.failover, works) {
 			outages = append(outages, store.OpenCircuit{Channel: ch.Channel, Until: probeAt, Job: job})
 		}

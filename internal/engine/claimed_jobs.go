@@ -75,9 +75,17 @@ func newClaimedJobs(cfg Config) *claimedJobs {
 		cj.hasLongCalls = cj.hasLongCalls || cc.ExceedsLease
 	}
 	cj.batch = claimBatch{
-		channels: cj.channels, concurrency: cfg.Concurrency, bounds: bounds{min: cfg.BatchSize, max: cfg.MaxBatchSize}, size: cfg.BatchSize,
+		channels:    cj.channels,
+		concurrency: cfg.Concurrency,
+		bounds:      bounds{min: cfg.BatchSize, max: cfg.MaxBatchSize},
+		size:        cfg.BatchSize,
 	}
-	cj.slots = slotPool{channels: cj.channels, concurrency: cfg.Concurrency, lowShare: cfg.LowShare, busy: make(chan struct{}, 1)}
+	cj.slots = slotPool{
+		channels:    cj.channels,
+		concurrency: cfg.Concurrency,
+		lowShare:    cfg.LowShare,
+		busy:        make(chan struct{}, 1),
+	}
 	cj.planner = planner{slots: &cj.slots, poll: cfg.PollInterval, lowShare: cfg.LowShare}
 	cj.hookCalls = hookQueue{batch: &cj.batch}
 	return cj

@@ -62,8 +62,12 @@ const skipLockFor = 30 * time.Second
 
 func newClaimer(e *Engine) *claimer {
 	return &claimer{
-		e: e, queue: e.cfg.Store, channels: slices.Clone(e.jobs.channels), short: true,
-		dueTimes: make(chan time.Time, 64), woken: make(chan struct{}, 1),
+		e:        e,
+		queue:    e.cfg.Store,
+		channels: slices.Clone(e.jobs.channels),
+		short:    true,
+		dueTimes: make(chan time.Time, 64),
+		woken:    make(chan struct{}, 1),
 	}
 }
 

@@ -201,7 +201,10 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	defer stopLate()
 	var lateLoops, intake, tasks errgroup.Group
 	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
-		g.Go(func() error { loop(ctx); return nil })
+		g.Go(func() error {
+			loop(ctx)
+			return nil
+		})
 	}
 	e.log.Info("worker.started", "channels", len(e.cfg.Channels), "concurrency", e.cfg.Concurrency, "batchSize", e.cfg.BatchSize,
 		"connections", e.cfg.Connections)
@@ -276,13 +279,19 @@ func (e *Engine) call(ctx context.Context) (context.Context, context.CancelFunc)
 			e.cancelTask()
 		}
 	})
-	return call, func() { stop(); cancel() }
+	return call, func() {
+		stop()
+		cancel()
+	}
 }
 
 func (e *Engine) callWithin(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	stop := context.AfterFunc(e.calls, cancel)
-	return call, func() { stop(); cancel() }
+	return call, func() {
+		stop()
+		cancel()
+	}
 }
 
 // signal leaves one signal in a channel of capacity one.

@@ -104,9 +104,20 @@ func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.In
 // claimedRow builds the row that a claim would have returned for a new job.
 func claimedRow(n *store.NewJob, in store.Inserted) store.Claimed {
 	c := store.Claimed{
-		ID: in.ID, Tenant: n.Tenant, Channel: n.Channel, Recipient: n.Recipient, RecipientKey: n.RecipientKey,
-		Payload: bytes.Clone(n.Payload), TraceContext: n.TraceContext, Priority: n.Priority, AttemptCount: 1, MaxAttempts: n.MaxAttempts,
-		Park: n.Park, NextAttemptAt: in.NextAttemptAt, FirstAttemptAt: in.CreatedAt, Rules: in.Rules,
+		ID:             in.ID,
+		Tenant:         n.Tenant,
+		Channel:        n.Channel,
+		Recipient:      n.Recipient,
+		RecipientKey:   n.RecipientKey,
+		Payload:        bytes.Clone(n.Payload),
+		TraceContext:   n.TraceContext,
+		Priority:       n.Priority,
+		AttemptCount:   1,
+		MaxAttempts:    n.MaxAttempts,
+		Park:           n.Park,
+		NextAttemptAt:  in.NextAttemptAt,
+		FirstAttemptAt: in.CreatedAt,
+		Rules:          in.Rules,
 	}
 	if !n.ExpiresAt.IsZero() {
 		c.ExpiresIn = n.ExpiresAt.Sub(in.CreatedAt)

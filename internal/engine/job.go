@@ -177,18 +177,19 @@ func ofChannel(jobs []*Job, channel string) []*Job {
 
 // Result is the result of one attempt.
 type Result struct {
-	Class              Class
-	ProviderID         string
-	Error              string // clean: valid UTF-8, no NUL, bounded
-	ErrorCode, Warning string
-	RetryAfter         time.Duration
-	Scope              store.ScopeKind     // as the provider stated it, or breaker.ScopeMessage; 0: unknown
-	Throttled          bool                // the provider rate-limited the call
-	Unanswered         bool                // the request may have been sent, and no response came
-	KeyMayChange       bool                // a retry of an unanswered call may have another idempotency key
-	NotAccepted        bool                // the provider has certainly not accepted the job
-	OptOut             string              // the suppression reason, if the refusal may be an opt-out
-	Suppressions       []store.Suppression // to store with the outcome
+	Class        Class
+	ProviderID   string
+	Error        string // clean: valid UTF-8, no NUL, bounded
+	ErrorCode    string
+	Warning      string
+	RetryAfter   time.Duration
+	Scope        store.ScopeKind     // as the provider stated it, or breaker.ScopeMessage; 0: unknown
+	Throttled    bool                // the provider rate-limited the call
+	Unanswered   bool                // the request may have been sent, and no response came
+	KeyMayChange bool                // a retry of an unanswered call may have another idempotency key
+	NotAccepted  bool                // the provider has certainly not accepted the job
+	OptOut       string              // the suppression reason, if the refusal may be an opt-out
+	Suppressions []store.Suppression // to store with the outcome
 
 	// The engine sets the rest.
 	CircuitOpen bool

@@ -25,12 +25,23 @@ const (
 func (e *Engine) maintain(ctx context.Context) {
 	db := maintenance.Database{Store: e.cfg.Store, Pool: e.cfg.Pool, Logger: e.log, Call: e.taskCall}
 	queue := maintenance.Queue{
-		Database: db, Every: e.cfg.RecoveryInterval, Events: e.cfg.Events,
-		OutageDelay: e.outageDelay, Changed: e.applyMaintenance, NewRedrive: e.newRedrive, NewSweep: e.newSweep, UsageRead: e.usageRead,
+		Database:    db,
+		Every:       e.cfg.RecoveryInterval,
+		Events:      e.cfg.Events,
+		OutageDelay: e.outageDelay,
+		Changed:     e.applyMaintenance,
+		NewRedrive:  e.newRedrive,
+		NewSweep:    e.newSweep,
+		UsageRead:   e.usageRead,
 	}
 	keep := retention.Policy{
-		Jobs: e.cfg.Retention, Events: e.cfg.EventRetention, ParkedEvents: e.cfg.ParkedRetention, Audit: e.cfg.AuditRetention,
-		Reservations: 2 * e.longestWindow(), Archive: e.cfg.Archive, ArchiveCall: e.archiveCall,
+		Jobs:         e.cfg.Retention,
+		Events:       e.cfg.EventRetention,
+		ParkedEvents: e.cfg.ParkedRetention,
+		Audit:        e.cfg.AuditRetention,
+		Reservations: 2 * e.longestWindow(),
+		Archive:      e.cfg.Archive,
+		ArchiveCall:  e.archiveCall,
 	}
 	tasks := append(queue.Tasks(), keep.Tasks(db)...)
 	tasks = append(tasks, e.lowerBoundTask())

@@ -90,7 +90,11 @@ func (s *partitionSet) add(name store.Partition) *partition {
 				s.toEnd(t)
 			}
 		}
-		part = &partition{DuePartition: store.DuePartition{Partition: name}, traits: breaker.TraitsOfPartition(name), tenant: t}
+		part = &partition{
+			DuePartition: store.DuePartition{Partition: name},
+			traits:       breaker.TraitsOfPartition(name),
+			tenant:       t,
+		}
 		at := len(t.partitions)
 		if name.Subqueue == "" { // in a large fleet, each worker would otherwise serve the tenant's subqueues first
 			at = 0

@@ -55,7 +55,12 @@ func (cj *claimedJobs) plan(now time.Time, fullScan bool) (plans []channelPlan) 
 	}
 	cj.batch.fit(now)
 	cj.batch.divide(func(ch *channelState, limit int) int {
-		p := channelPlan{Lane: store.Lane{Channel: ch.Channel}, channel: ch, fullScan: fullScan, serial: ch.restricted() || cj.planner.lowShare > 0}
+		p := channelPlan{
+			Lane:     store.Lane{Channel: ch.Channel},
+			channel:  ch,
+			fullScan: fullScan,
+			serial:   ch.restricted() || cj.planner.lowShare > 0,
+		}
 		cj.planner.planChannel(&p, min(limit, ch.claimLimit(now)), now)
 		if p.Limit == 0 {
 			return 0
@@ -135,7 +140,12 @@ func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, a
 			expectsJobs = expectsJobs || ps.mayHaveDue()
 			ps.moreDue = false // before the claim, so that a wake-up during it is not lost
 			allowed.capacity = min(allowed.capacity+2*ps.unusable, limit)
-			p.add(store.Range{Priority: int16(priority), Low: ps.cursor, LowSince: ps.cursorAt, Limit: allowed.capacity})
+			p.add(store.Range{
+				Priority: int16(priority),
+				Low:      ps.cursor,
+				LowSince: ps.cursorAt,
+				Limit:    allowed.capacity,
+			})
 			p.Limit = max(p.Limit, allowed.capacity) // not the sum, because all priorities compete for the same slots
 		}
 	}
@@ -213,7 +223,12 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 			jobs := a.take(part.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(turn.partitions)-i)))
 			quota = max(quota-jobs, 0)
 			if jobs+part.unusable > 0 {
-				p.add(store.Range{Priority: int16(a.priority), Partition: &part.Partition, Low: part.cursor, Limit: jobs + 2*part.unusable})
+				p.add(store.Range{
+					Priority:  int16(a.priority),
+					Partition: &part.Partition,
+					Low:       part.cursor,
+					Limit:     jobs + 2*part.unusable,
+				})
 				added = true
 				extra += 2 * part.unusable
 			}

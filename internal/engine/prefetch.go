@@ -192,7 +192,12 @@ type allowance struct {
 // the worker already has.
 func newAllowance(slots *slotPool, ch *channelState, priority int, now time.Time) *allowance {
 	free := slots.obtainable(ch, priority, now)
-	a := &allowance{channel: ch, priority: priority, now: now, slow: ch.slowCapacity(priority, free, now) * ch.perCall()}
+	a := &allowance{
+		channel:  ch,
+		priority: priority,
+		now:      now,
+		slow:     ch.slowCapacity(priority, free, now) * ch.perCall(),
+	}
 	a.want = min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now)) * ch.perCall()
 	a.capacity = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
 	for p := priority; p <= high; p++ {

@@ -119,7 +119,13 @@ func (e *Engine) runHook(j *Job) bool {
 		j.startedAt = began
 		p.Failure.SinceClaim = now.Sub(j.claimedAt)
 		p.Failure.NotAccepted = true
-		o := outcome{job: j, kind: finished, result: *p.Failure, ended: now, decision: e.cfg.Decide(j, *p.Failure, j.Tried(now), e.cfg.Random())}
+		o := outcome{
+			job:      j,
+			kind:     finished,
+			result:   *p.Failure,
+			ended:    now,
+			decision: e.cfg.Decide(j, *p.Failure, j.Tried(now), e.cfg.Random()),
+		}
 		if o.decision.Retry {
 			o.kind = retried
 		}
@@ -133,7 +139,12 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 	ctx, cancel := context.WithTimeout(e.loader.ctx, j.provider.Timeout)
 	defer cancel()
 	failed := func(text string) Prepared { return Prepared{Failure: &Result{Class: ClassTransient, Error: text}} }
-	own, done := &Job{Claimed: new(*j.Claimed), Token: j.Token, claimedAt: j.claimedAt, verdict: j.verdict}, make(chan Prepared, 1)
+	own, done := &Job{
+		Claimed:   new(*j.Claimed),
+		Token:     j.Token,
+		claimedAt: j.claimedAt,
+		verdict:   j.verdict,
+	}, make(chan Prepared, 1)
 	e.spawn(func() {
 		p := failed("prepare: the hook panicked or ended its goroutine")
 		defer func() {

@@ -51,7 +51,10 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 				j.prepares = e.cfg.prepares(j.Claimed)
 			}
 			checked, claims = append(checked, j), append(claims, presend.Job{
-				Claimed: j.Claimed, Token: j.Token, Resolved: j.resolution, Unprepared: j.needsPreparing() && !j.prepared,
+				Claimed:    j.Claimed,
+				Token:      j.Token,
+				Resolved:   j.resolution,
+				Unprepared: j.needsPreparing() && !j.prepared,
 			})
 		}
 	}

@@ -56,7 +56,11 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 	for priority := high; priority >= low; priority-- {
 		partitions := &ch.priorities[priority].partitions
 		add := func(scope store.Scope, part *partition) {
-			held[scope] = append(held[scope], store.Candidate{Partition: part.Partition, Cursor: store.Cursor{At: part.Newest}, Priority: int16(priority)})
+			held[scope] = append(held[scope], store.Candidate{
+				Partition: part.Partition,
+				Cursor:    store.Cursor{At: part.Newest},
+				Priority:  int16(priority),
+			})
 		}
 		for t := range partitions.tenants {
 			for _, part := range t.partitions {
@@ -133,7 +137,12 @@ func (c *claimer) startProbe(ctx context.Context, ch *channelState, p *provider,
 		clear(p.displacing)
 	}
 	c.e.jobs.mu.Unlock()
-	return c.chooseProbe(ctx, ch, &grant{ProbeGrant: given, provider: p, chosen: make(map[uuid.UUID]bool), searches: make(map[store.Partition]int)}, partitions)
+	return c.chooseProbe(ctx, ch, &grant{
+		ProbeGrant: given,
+		provider:   p,
+		chosen:     make(map[uuid.UUID]bool),
+		searches:   make(map[store.Partition]int),
+	}, partitions)
 }
 
 // keep makes the claimer choose another job for g. Grants that wait for the same circuit are merged.

@@ -64,8 +64,15 @@ func (e *Engine) release(jobs []*Job, why string) {
 func newRecorder(e *Engine) *recorder {
 	r := &recorder{e: e}
 	r.Writer = writeback.New(writeback.Config[outcome]{
-		Write: r.write, Done: r.done, Strip: stripped, Unstorable: r.unstorable, Failed: r.writeFailed, Responded: r.responded,
-		MayWait: func(queued []outcome) bool { return e.jobs.expectsMore(queued) }, MaxWait: gatherFor, Random: e.cfg.Random,
+		Write:      r.write,
+		Done:       r.done,
+		Strip:      stripped,
+		Unstorable: r.unstorable,
+		Failed:     r.writeFailed,
+		Responded:  r.responded,
+		MayWait:    func(queued []outcome) bool { return e.jobs.expectsMore(queued) },
+		MaxWait:    gatherFor,
+		Random:     e.cfg.Random,
 	})
 	return r
 }
@@ -144,35 +151,84 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		switch o.kind {
 		case sent:
 			b.Sent = append(b.Sent, store.Sent{
-				ID: id, Token: token, RedriveCount: o.job.RedriveCount, ProviderID: o.result.ProviderID, Warning: o.result.Warning,
-				Location: location, Rendering: o.job.sentRendering(),
+				ID:           id,
+				Token:        token,
+				RedriveCount: o.job.RedriveCount,
+				ProviderID:   o.result.ProviderID,
+				Warning:      o.result.Warning,
+				Location:     location,
+				Rendering:    o.job.sentRendering(),
 			})
 		case retried:
 			b.Retried = append(b.Retried, store.Retried{
-				ID: id, Token: token, Delay: o.decision.Delay, Refused: refused, Unanswered: o.result.Unanswered, ResumeOn: o.resumeOn,
-				Subqueue: o.job.routedSubqueue(), Effect: o.result.effect(),
-				Error: o.result.Error, ErrorCode: o.result.ErrorCode, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
+				ID:         id,
+				Token:      token,
+				Delay:      o.decision.Delay,
+				Refused:    refused,
+				Unanswered: o.result.Unanswered,
+				ResumeOn:   o.resumeOn,
+				Subqueue:   o.job.routedSubqueue(),
+				Effect:     o.result.effect(),
+				Error:      o.result.Error,
+				ErrorCode:  o.result.ErrorCode,
+				Class:      string(o.result.recorded()),
+				StartedAgo: ago,
+				Lasted:     lasted,
 			})
 		case finished:
 			b.Ended = append(b.Ended, store.Ended{
-				ID: id, Token: token, Status: o.decision.Status, Reason: o.decision.Reason, Effect: o.result.effect(), OptOut: o.result.OptOut,
-				Error: o.result.Error, ErrorCode: o.result.ErrorCode, Class: string(o.result.recorded()), StartedAgo: ago, Lasted: lasted,
+				ID:         id,
+				Token:      token,
+				Status:     o.decision.Status,
+				Reason:     o.decision.Reason,
+				Effect:     o.result.effect(),
+				OptOut:     o.result.OptOut,
+				Error:      o.result.Error,
+				ErrorCode:  o.result.ErrorCode,
+				Class:      string(o.result.recorded()),
+				StartedAgo: ago,
+				Lasted:     lasted,
 			})
 		case expiredUnsent:
 			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: "expired"})
 		case failedByCheck:
 			v := &o.job.verdict // the code replaces that of an earlier attempt
-			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: v.Reason, Error: v.Error, ErrorCode: v.Reason})
+			b.Ended = append(b.Ended, store.Ended{
+				ID:        id,
+				Token:     token,
+				Status:    statusFailed,
+				Reason:    v.Reason,
+				Error:     v.Error,
+				ErrorCode: v.Reason,
+			})
 		case stopped:
 			if v := o.job.verdict; v.Action == presend.Cancel {
-				b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: store.StatusCancelled, Reason: v.Reason, ErrorCode: v.Code})
+				b.Ended = append(b.Ended, store.Ended{
+					ID:        id,
+					Token:     token,
+					Status:    store.StatusCancelled,
+					Reason:    v.Reason,
+					ErrorCode: v.Code,
+				})
 			} else {
-				b.Waiting = append(b.Waiting, store.Waiting{ID: id, Token: token, For: v.Reason, Delay: v.Delay, Until: v.Until, Premise: v.Premise})
+				b.Waiting = append(b.Waiting, store.Waiting{
+					ID:      id,
+					Token:   token,
+					For:     v.Reason,
+					Delay:   v.Delay,
+					Until:   v.Until,
+					Premise: v.Premise,
+				})
 			}
 		case released:
 			b.Released = append(b.Released, store.Released{
-				ID: id, Token: token, Error: o.result.Error, ErrorCode: o.result.ErrorCode, Refused: refused, Delay: o.decision.Delay,
-				Subqueue: o.job.moveTo,
+				ID:        id,
+				Token:     token,
+				Error:     o.result.Error,
+				ErrorCode: o.result.ErrorCode,
+				Refused:   refused,
+				Delay:     o.decision.Delay,
+				Subqueue:  o.job.moveTo,
 			})
 		}
 	}

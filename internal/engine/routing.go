@@ -82,7 +82,11 @@ func (ch *channelState) addProviders(cfg Config) {
 			ch.addProvider(cfg, pc, i >= len(ch.Route.Failover))
 		}
 	}
-	ch.addProvider(cfg, ProviderConfig{Timeout: ch.Timeout, Concurrency: ch.Concurrency, Batching: ch.Batching}, ch.Route != nil)
+	ch.addProvider(cfg, ProviderConfig{
+		Timeout:     ch.Timeout,
+		Concurrency: ch.Concurrency,
+		Batching:    ch.Batching,
+	}, ch.Route != nil)
 	ch.failover = ch.providers
 	if ch.Route != nil {
 		ch.failover = ch.providers[:len(ch.Route.Failover)]
@@ -101,8 +105,12 @@ func (ch *channelState) addProvider(cfg Config, pc ProviderConfig, partial bool)
 		displacing:     make(map[uuid.UUID]bool),
 		retryAt:        make(map[generation]time.Time),
 		breaker: breaker.New(breaker.Config{
-			Cooldown: cfg.Cooldown, Concurrency: min(pc.Concurrency, ch.share.maxRunning), Random: cfg.Random, Partial: partial,
-			Disabled: cfg.DisableBreaker, IgnoreLatency: cfg.KeepPrefetched,
+			Cooldown:      cfg.Cooldown,
+			Concurrency:   min(pc.Concurrency, ch.share.maxRunning),
+			Random:        cfg.Random,
+			Partial:       partial,
+			Disabled:      cfg.DisableBreaker,
+			IgnoreLatency: cfg.KeepPrefetched,
 		}),
 	})
 }

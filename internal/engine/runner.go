@@ -182,7 +182,13 @@ func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Tim
 		r.Class = ClassTransient
 	}
 	r.Refunded = r.NotAccepted && (blameless || (failover && j.AttemptCount >= j.MaxAttempts)) // the next provider gets the last attempt
-	o := outcome{job: j, kind: retried, result: r, ended: now, decision: e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random())}
+	o := outcome{
+		job:      j,
+		kind:     retried,
+		result:   r,
+		ended:    now,
+		decision: e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random()),
+	}
 	switch {
 	case !o.decision.Retry:
 		o.kind = finished

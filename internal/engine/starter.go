@@ -40,7 +40,12 @@ type starter struct {
 const startBatch = 1000
 
 func newStarter(e *Engine) *starter {
-	s := &starter{e: e, limits: cmp.Or(e.cfg.Limits, &ratelimit.Limits{}), signal: make(chan struct{}, 1), deferred: make(map[*Job]error)}
+	s := &starter{
+		e:        e,
+		limits:   cmp.Or(e.cfg.Limits, &ratelimit.Limits{}),
+		signal:   make(chan struct{}, 1),
+		deferred: make(map[*Job]error),
+	}
 	s.fast.s, s.tenants.s = s, s
 	return s
 }
@@ -267,7 +272,12 @@ func (s *starter) storeStarts(ctx context.Context, jobs []*Job) ([]*Job, error) 
 	for _, j := range jobs {
 		if j.needsStoredStart() {
 			pending = append(pending, j)
-			starts = append(starts, store.Assignment{ID: j.ID, Token: j.Token, Provider: j.Provider(), Scope: j.scope()})
+			starts = append(starts, store.Assignment{
+				ID:       j.ID,
+				Token:    j.Token,
+				Provider: j.Provider(),
+				Scope:    j.scope(),
+			})
 		}
 	}
 	if len(pending) == 0 {
@@ -339,7 +349,9 @@ func (s *starter) startAdmitted(jobs []*Job) {
 const minStartsIn = 10 * time.Millisecond
 
 // startsIn estimates the time from a rate limit check to the start of delivery.
-func (s *starter) startsIn() time.Duration { return max(minStartsIn, s.startLatency+s.startLatency/2) }
+func (s *starter) startsIn() time.Duration {
+	return max(minStartsIn, s.startLatency+s.startLatency/2)
+}
 
 // abort releases starting jobs and frees their slots.
 func (s *starter) abort(jobs []*Job, why string) {

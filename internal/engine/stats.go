@@ -12,10 +12,19 @@ import (
 
 // counters holds a worker's totals since it started.
 type counters struct {
-	claimed, sent, retried, failed, deadLettered, released, deferred, leaseLost, recovered atomic.Int64
-	polledAt                                                                               atomic.Pointer[time.Time] // nil: never
-	suppressed, isolated                                                                   atomic.Int64
-	failing                                                                                failingUsers
+	claimed      atomic.Int64
+	sent         atomic.Int64
+	retried      atomic.Int64
+	failed       atomic.Int64
+	deadLettered atomic.Int64
+	released     atomic.Int64
+	deferred     atomic.Int64
+	leaseLost    atomic.Int64
+	recovered    atomic.Int64
+	polledAt     atomic.Pointer[time.Time] // nil: never
+	suppressed   atomic.Int64
+	isolated     atomic.Int64
+	failing      failingUsers
 }
 
 // failureWindow is that of the NotifyqGivingUp alert.
@@ -50,21 +59,40 @@ func (f *failingUsers) add(user store.UserKey, now time.Time) (isolated bool) {
 
 // Counts is a snapshot of the counters and the claimed jobs.
 type Counts struct {
-	Claimed, Sent, Retried, Failed, DeadLettered, Released, Deferred, LeaseLost, Recovered int64
-	Waiting, Running, Unrecorded                                                           int
-	PolledAt                                                                               time.Time       // zero: never
-	CircuitOpen                                                                            map[string]bool // by channel
-	Deliveries                                                                             map[string]Deliveries
-	Suppressed, Isolated                                                                   int64
+	Claimed      int64
+	Sent         int64
+	Retried      int64
+	Failed       int64
+	DeadLettered int64
+	Released     int64
+	Deferred     int64
+	LeaseLost    int64
+	Recovered    int64
+	Waiting      int
+	Running      int
+	Unrecorded   int
+	PolledAt     time.Time       // zero: never
+	CircuitOpen  map[string]bool // by channel
+	Deliveries   map[string]Deliveries
+	Suppressed   int64
+	Isolated     int64
 }
 
 // Counts reads the counters.
 func (e *Engine) Counts() Counts {
 	c := &e.counts
 	counts := Counts{
-		Claimed: c.claimed.Load(), Sent: c.sent.Load(), Retried: c.retried.Load(), Failed: c.failed.Load(),
-		DeadLettered: c.deadLettered.Load(), Released: c.released.Load(), Deferred: c.deferred.Load(),
-		LeaseLost: c.leaseLost.Load(), Recovered: c.recovered.Load(), Suppressed: c.suppressed.Load(), Isolated: c.isolated.Load(),
+		Claimed:      c.claimed.Load(),
+		Sent:         c.sent.Load(),
+		Retried:      c.retried.Load(),
+		Failed:       c.failed.Load(),
+		DeadLettered: c.deadLettered.Load(),
+		Released:     c.released.Load(),
+		Deferred:     c.deferred.Load(),
+		LeaseLost:    c.leaseLost.Load(),
+		Recovered:    c.recovered.Load(),
+		Suppressed:   c.suppressed.Load(),
+		Isolated:     c.isolated.Load(),
 	}
 	if at := c.polledAt.Load(); at != nil {
 		counts.PolledAt = *at
@@ -157,8 +185,11 @@ func (t *statusStats) take() (delta store.Tally, ok bool) {
 
 // Deliveries holds a channel's totals since the worker started.
 type Deliveries struct {
-	Sent, Retried, Failed, DeadLettered int64
-	StartDelay                          float64 // total start delay in seconds
+	Sent         int64
+	Retried      int64
+	Failed       int64
+	DeadLettered int64
+	StartDelay   float64 // total start delay in seconds
 }
 
 func (t *deliveryStats) total() Deliveries {
@@ -167,8 +198,11 @@ func (t *deliveryStats) total() Deliveries {
 		delay += t[i].delay.Load()
 	}
 	return Deliveries{
-		Sent: t[store.StatusSent].count.Load(), Retried: t[store.StatusPending].count.Load(), Failed: t[store.StatusFailed].count.Load(),
-		DeadLettered: t[store.StatusDeadLettered].count.Load(), StartDelay: float64(delay) / 1e6,
+		Sent:         t[store.StatusSent].count.Load(),
+		Retried:      t[store.StatusPending].count.Load(),
+		Failed:       t[store.StatusFailed].count.Load(),
+		DeadLettered: t[store.StatusDeadLettered].count.Load(),
+		StartDelay:   float64(delay) / 1e6,
 	}
 }
 

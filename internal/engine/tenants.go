@@ -175,7 +175,10 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 			pending[i].tenantAdmitted = true
 		case r.WaitsFor != "":
 			pending[i].verdict = presend.Verdict{
-				Action: presend.Wait, Reason: r.WaitsFor, Delay: r.RetryAt.Sub(state.Now), Premise: &store.Premise{Limits: r.Limits},
+				Action:  presend.Wait,
+				Reason:  r.WaitsFor,
+				Delay:   r.RetryAt.Sub(state.Now),
+				Premise: &store.Premise{Limits: r.Limits},
 			}
 			if r.WaitsFor == store.WaitsForLargerQuota {
 				e.log.Warn("worker.job_exceeds_quota", "jobId", r.ID, "tenant", r.Tenant, "channel", r.Channel, "addresses", 1+r.Copies)

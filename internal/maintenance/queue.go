@@ -50,7 +50,11 @@ type Queue struct {
 
 // Changes counts the jobs that a step changed.
 type Changes struct {
-	Requeued, DeadLettered, Expired, Redriven, Resumed int
+	Requeued     int
+	DeadLettered int
+	Expired      int
+	Redriven     int
+	Resumed      int
 
 	Isolated int // part of Expired; see store.Expired
 }
@@ -67,9 +71,17 @@ func (q Queue) Tasks() []Task {
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneCursors)},
 		{Name: "holds", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
 		{Name: "usage log", Every: 10 * q.Every, Step: q.compactUsage(), Wake: q.UsageRead},
-		{Name: "quota reservations", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneQuotaReservations)},
+		{
+			Name:  "quota reservations",
+			Every: time.Hour,
+			Step:  q.prune("worker.forget_failed", q.Store.PruneQuotaReservations),
+		},
 		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
-		{Name: "unmatched reports", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneUnmatchedReports)},
+		{
+			Name:  "unmatched reports",
+			Every: 10 * q.Every,
+			Step:  q.prune("worker.forget_failed", q.Store.PruneUnmatchedReports),
+		},
 		{Name: "report counts", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneReportCounts)},
 		{Name: "bounce counts", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneBounceCounts)},
 		{Name: "report rejections", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneRejections)},

@@ -66,7 +66,12 @@ func (r RequestEvents) Run(ctx context.Context) {
 		return next
 	}
 	// The other workers remove the option unless this one looks at it regularly.
-	Run(ctx, []Task{{Name: "request events", Every: min(r.Every, store.RequestEventsGrace/6), Step: step, Wake: r.Wake}}, rand.Float64)
+	Run(ctx, []Task{{
+		Name:  "request events",
+		Every: min(r.Every, store.RequestEventsGrace/6),
+		Step:  step,
+		Wake:  r.Wake,
+	}}, rand.Float64)
 }
 
 // searchPace limits the share of time that a repeated search takes.

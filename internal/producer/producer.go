@@ -56,8 +56,9 @@ type Config struct {
 	Horizon time.Duration
 
 	// The public errors, which the root package declares.
-	Invalid                      func(field, rule string) error
-	ErrKeyReused, ErrBacklogFull error
+	Invalid        func(field, rule string) error
+	ErrKeyReused   error
+	ErrBacklogFull error
 }
 
 // Producer stores the jobs of one client. It is safe for concurrent use.
@@ -98,17 +99,24 @@ const sharedLockWait = 50 * time.Millisecond
 // New returns a Producer. It does not connect to the database.
 func New(cfg Config) *Producer {
 	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
-	p.commits = &commitWatcher{wake: cfg.Wake, ended: func(ctx context.Context, ids []int64) (ended []int64, anyCommitted bool, err error) {
-		err = cfg.Background.Do("commit check", func() (err error) {
-			ended, anyCommitted, err = cfg.Store.EndedTransactions(ctx, cfg.Pool, ids)
-			return err
-		})
-		return ended, anyCommitted, err
-	}}
+	p.commits = &commitWatcher{
+		wake: cfg.Wake,
+		ended: func(ctx context.Context, ids []int64) (ended []int64, anyCommitted bool, err error) {
+			err = cfg.Background.Do("commit check", func() (err error) {
+				ended, anyCommitted, err = cfg.Store.EndedTransactions(ctx, cfg.Pool, ids)
+				return err
+			})
+			return ended, anyCommitted, err
+		},
+	}
 	group := func() *commitGroup {
 		return &commitGroup{
-			Run: p.commitTogether, Alone: p.commitAlone, Size: func(job store.NewJob) int { return len(job.Payload) },
-			Name: "Schedule", Logger: cfg.Logger, Unshared: cfg.Unshared,
+			Run:      p.commitTogether,
+			Alone:    p.commitAlone,
+			Size:     func(job store.NewJob) int { return len(job.Payload) },
+			Name:     "Schedule",
+			Logger:   cfg.Logger,
+			Unshared: cfg.Unshared,
 		}
 	}
 	p.unlimited, p.limited = group(), group()

@@ -145,7 +145,12 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 	events, arrived := make([]*Event, len(rows)), time.Now()
 	for i := range rows {
 		events[i] = &Event{
-			ClaimedEvent: rows[i], token: by.Token, size: len(rows[i].Body), arrivedAt: arrived, leaseFrom: sent, lease: by.Lease,
+			ClaimedEvent: rows[i],
+			token:        by.Token,
+			size:         len(rows[i].Body),
+			arrivedAt:    arrived,
+			leaseFrom:    sent,
+			lease:        by.Lease,
 		}
 	}
 	if c.r.cfg.Tenants {

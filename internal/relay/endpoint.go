@@ -10,14 +10,17 @@ import (
 
 // Endpoint is a receiver that can fail, be slow and be disabled on its own.
 type Endpoint struct {
-	Name, Target string
+	Name         string
+	Target       string
 	Concurrency  int // 0: no limit of its own
 	MaxAttempts  int // 0: the relay's
 	DisableAfter time.Duration
 	Schedule     string // for Config.Delay
 }
 
-func (e Endpoint) key() store.EndpointKey { return store.EndpointKey{Name: e.Name, Target: e.Target} }
+func (e Endpoint) key() store.EndpointKey {
+	return store.EndpointKey{Name: e.Name, Target: e.Target}
+}
 
 // endpoint is one relay's state for an Endpoint.
 type endpoint struct {

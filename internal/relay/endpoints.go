@@ -26,7 +26,12 @@ type endpoints struct {
 const defaultEndpointSync = 5 * time.Second
 
 func newEndpoints(r *Relay) *endpoints {
-	shared := &capacity{slots: r.cfg.Concurrency, singleEndpoint: r.cfg.Only.Name != "", manyEndpoints: r.cfg.Tenants, random: r.cfg.Random}
+	shared := &capacity{
+		slots:          r.cfg.Concurrency,
+		singleEndpoint: r.cfg.Only.Name != "",
+		manyEndpoints:  r.cfg.Tenants,
+		random:         r.cfg.Random,
+	}
 	return &endpoints{r: r, capacity: shared, byName: make(map[string]*endpoint), deferred: make(chan struct{}, 1)}
 }
 

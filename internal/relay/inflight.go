@@ -75,7 +75,11 @@ type inFlight struct {
 
 func newInFlight(size int, clock *timing.Clock) *inFlight {
 	return &inFlight{
-		clock: clock, size: size, events: make(map[*Event]struct{}, size), kick: make(chan struct{}, 1), busy: make(chan struct{}, 1),
+		clock:  clock,
+		size:   size,
+		events: make(map[*Event]struct{}, size),
+		kick:   make(chan struct{}, 1),
+		busy:   make(chan struct{}, 1),
 	}
 }
 

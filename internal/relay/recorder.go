@@ -41,8 +41,13 @@ const (
 func newRecorder(r *Relay) *recorder {
 	rec := &recorder{r: r}
 	rec.Writer = writeback.New(writeback.Config[outcome]{
-		Write: rec.write, Done: rec.done, Strip: stripped, Unstorable: rec.unstorable, Failed: rec.writeFailed, Responded: rec.responded,
-		Random: r.cfg.Random,
+		Write:      rec.write,
+		Done:       rec.done,
+		Strip:      stripped,
+		Unstorable: rec.unstorable,
+		Failed:     rec.writeFailed,
+		Responded:  rec.responded,
+		Random:     r.cfg.Random,
 	})
 	return rec
 }
@@ -77,17 +82,36 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 		case published:
 			b.Published.Add(id, token)
 		case failed:
-			f := store.EventFailed{ID: id, Token: token, Delay: o.delay, Error: o.result.Error, Parked: o.parked, Uncounted: o.unsent}
+			f := store.EventFailed{
+				ID:        id,
+				Token:     token,
+				Delay:     o.delay,
+				Error:     o.result.Error,
+				Parked:    o.parked,
+				Uncounted: o.unsent,
+			}
 			if ep := rec.r.inFlight.endpointOf(o.event); ep != nil {
 				f.Endpoint = ep.info.Name
 			}
 			b.Failed = append(b.Failed, f)
 		case released:
 			if o.result.Error != "" { // the delivery log shows why it was skipped
-				b.Failed = append(b.Failed, store.EventFailed{ID: id, Token: token, Delay: o.delay, Error: o.result.Error, Uncounted: true})
+				b.Failed = append(b.Failed, store.EventFailed{
+					ID:        id,
+					Token:     token,
+					Delay:     o.delay,
+					Error:     o.result.Error,
+					Uncounted: true,
+				})
 				continue
 			}
-			b.Released = append(b.Released, store.EventReleased{ID: id, Token: token, Delay: o.delay, Disabled: o.disabled, DeferredFor: o.deferredFor})
+			b.Released = append(b.Released, store.EventReleased{
+				ID:          id,
+				Token:       token,
+				Delay:       o.delay,
+				Disabled:    o.disabled,
+				DeferredFor: o.deferredFor,
+			})
 		}
 	}
 	ctx, cancel := rec.r.call(ctx)

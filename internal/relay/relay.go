@@ -149,7 +149,10 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	defer stopLate()
 	var lateLoops, intake, periodic errgroup.Group
 	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
-		g.Go(func() error { loop(ctx); return nil })
+		g.Go(func() error {
+			loop(ctx)
+			return nil
+		})
 	}
 	run(&lateLoops, lateCtx, r.recorder.Loop)
 	run(&lateLoops, lateCtx, r.renewLeases)
@@ -211,7 +214,10 @@ func (r *Relay) awaitSends(deadline time.Time) (stuck int) {
 func (r *Relay) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), timing.CallTimeout(r.cfg.Lease))
 	stop := context.AfterFunc(r.calls, cancel)
-	return call, func() { stop(); cancel() }
+	return call, func() {
+		stop()
+		cancel()
+	}
 }
 
 // taskTimeout bounds a maintenance call, which must scan past the dead entries that an old snapshot keeps.

@@ -11,23 +11,38 @@ import (
 
 // counters holds a relay's totals since it started.
 type counters struct {
-	claimed, published, failed, parked, released, leaseLost atomic.Int64
-	polledAt                                                atomic.Pointer[time.Time] // nil: never
+	claimed   atomic.Int64
+	published atomic.Int64
+	failed    atomic.Int64
+	parked    atomic.Int64
+	released  atomic.Int64
+	leaseLost atomic.Int64
+	polledAt  atomic.Pointer[time.Time] // nil: never
 }
 
 // Counts holds a relay's totals since it started.
 type Counts struct {
-	Claimed, Published, Failed, Parked, Released, LeaseLost int64
-	Sending                                                 int
-	PolledAt                                                time.Time // zero: never
+	Claimed   int64
+	Published int64
+	Failed    int64
+	Parked    int64
+	Released  int64
+	LeaseLost int64
+	Sending   int
+	PolledAt  time.Time // zero: never
 }
 
 // Counts reads the counters.
 func (r *Relay) Counts() Counts {
 	c := &r.counts
 	counts := Counts{
-		Claimed: c.claimed.Load(), Published: c.published.Load(), Failed: c.failed.Load(), Parked: c.parked.Load(),
-		Released: c.released.Load(), LeaseLost: c.leaseLost.Load(), Sending: r.inFlight.running(),
+		Claimed:   c.claimed.Load(),
+		Published: c.published.Load(),
+		Failed:    c.failed.Load(),
+		Parked:    c.parked.Load(),
+		Released:  c.released.Load(),
+		LeaseLost: c.leaseLost.Load(),
+		Sending:   r.inFlight.running(),
 	}
 	if at := c.polledAt.Load(); at != nil {
 		counts.PolledAt = *at

@@ -19,9 +19,16 @@ type APIKeys struct{ hold, any, list, create, lock, replace, revoke, function, r
 func NewAPIKeys(name string) *APIKeys {
 	q := newExpander(name, Guards{}).Replace
 	return &APIKeys{
-		hold: q(validKeysSQL), any: q(anyKeySQL), list: q(listKeysSQL),
-		create: q(createKeySQL), lock: q(lockKeysTableSQL), replace: q(replaceKeySQL), revoke: q(revokeKeySQL),
-		function: q("@change_tenant_key"), revokePublic: q(revokePublicKeysSQL), grant: q(grantKeysSQL),
+		hold:         q(validKeysSQL),
+		any:          q(anyKeySQL),
+		list:         q(listKeysSQL),
+		create:       q(createKeySQL),
+		lock:         q(lockKeysTableSQL),
+		replace:      q(replaceKeySQL),
+		revoke:       q(revokeKeySQL),
+		function:     q("@change_tenant_key"),
+		revokePublic: q(revokePublicKeysSQL),
+		grant:        q(grantKeysSQL),
 	}
 }
 
@@ -171,15 +178,24 @@ func (s *APIKeys) Revoke(ctx context.Context, pool *pgxpool.Pool, name string) (
 
 // ConsoleSessions stores the session state that all console processes share: the cookie secret and the sign-outs.
 type ConsoleSessions struct {
-	pool                          *pgxpool.Pool
-	read, make, ended, end, prune string
+	pool  *pgxpool.Pool
+	read  string
+	make  string
+	ended string
+	end   string
+	prune string
 }
 
 // NewConsoleSessions renders the statements. The schema name must satisfy schema.ValidName.
 func NewConsoleSessions(pool *pgxpool.Pool, name string) *ConsoleSessions {
 	q := newExpander(name, Guards{}).Replace
 	return &ConsoleSessions{
-		pool: pool, read: q(readCookieSecretSQL), make: q(createCookieSecretSQL), ended: q(sessionEndedSQL), end: q(endSessionSQL), prune: q(pruneSignoutsSQL),
+		pool:  pool,
+		read:  q(readCookieSecretSQL),
+		make:  q(createCookieSecretSQL),
+		ended: q(sessionEndedSQL),
+		end:   q(endSessionSQL),
+		prune: q(pruneSignoutsSQL),
 	}
 }
 

@@ -70,9 +70,11 @@ func (s *Store) SetBudgets(ctx context.Context, tx Querier, budgets map[string]Q
 
 // JobSource counts the jobs of one origin.
 type JobSource struct {
-	Tenant, Category, Channel string
-	Priority                  int16 // zero for a spender
-	Jobs                      int
+	Tenant   string
+	Category string
+	Channel  string
+	Priority int16 // zero for a spender
+	Jobs     int
 }
 
 // The jobs without a tenant are the channel's total minus the tenants' usage. Nothing counts categories, so they are sampled.

@@ -14,8 +14,9 @@ import (
 
 // PolicyKey identifies a category's default policy, or a tenant's override of it.
 type PolicyKey struct {
-	Override         bool
-	Tenant, Category string
+	Override bool
+	Tenant   string
+	Category string
 }
 
 // Policy is a stored category policy.
@@ -146,8 +147,9 @@ func (s *Store) readPolicies(ctx context.Context, pool *pgxpool.Pool, st stateme
 
 // UserCategory is what a category of package users offers on any of its channels.
 type UserCategory struct {
-	Name                            string
-	OffersDigests, OffersQuietHours bool
+	Name             string
+	OffersDigests    bool
+	OffersQuietHours bool
 }
 
 // A definition omits the offers that are not set.
@@ -261,9 +263,10 @@ func (s *Store) EndPolicyWaits(ctx context.Context, pool *pgxpool.Pool, waits []
 
 // Usage is a job's slot under its category's limits. Like a Reservation, it is written under the recipient's lock.
 type Usage struct {
-	JobID, Key uuid.UUID
-	Channel    string
-	At         time.Time
+	JobID   uuid.UUID
+	Key     uuid.UUID
+	Channel string
+	At      time.Time
 	// Token and Keep are only written.
 	Token uuid.UUID
 	Keep  time.Duration

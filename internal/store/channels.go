@@ -232,10 +232,11 @@ var (
 
 // Starts requests N starts, Gap apart, of a rate that all workers share. The first must be at most Within from now.
 type Starts struct {
-	Channel     string
-	Provider    string // empty for the channel's own rate
-	N           int
-	Gap, Within time.Duration
+	Channel  string
+	Provider string // empty for the channel's own rate
+	N        int
+	Gap      time.Duration
+	Within   time.Duration
 }
 
 // ReserveStarts reserves all the starts or none, and returns the time until the first.

@@ -73,36 +73,42 @@ type Claimant struct {
 // Claimed is one job that now belongs to the claiming worker.
 type Claimed struct {
 	Options
-	ID                                       uuid.UUID
-	Tenant, Channel, Recipient, RecipientKey string
-	Payload                                  []byte
-	TraceContext                             string
-	IdempotencyKey                           string // only of a job with a user
-	Priority, AttemptCount, MaxAttempts      int16
-	Rules                                    Rules
-	RedriveCount                             int32
-	Park                                     bool
-	Packed                                   bool // Payload is a manifest; see LoadContents
-	Legacy                                   bool // stored by a release before schema version 15
-	CancelRequested                          bool // it was cancelled during an earlier claim
-	RedriveLimited                           bool // a rate-limited background redrive requeued it
-	Recovered                                bool // it is unknown whether the last attempt started
-	Provable                                 bool // a report could prove that an earlier attempt sent it
-	InDoubt                                  bool // like Provable, but no report has dropped that attempt
-	MayBeDelivered                           bool // an ambiguous attempt since the last redrive may have sent it
-	Blamed                                   int  // job-specific failures while other jobs succeeded; 0 before the sixth attempt
-	NextAttemptAt, FirstAttemptAt            time.Time
-	ExpiresIn                                time.Duration // 0: never
-	ExpiresByPolicy                          bool          // a check has set ExpiresIn
-	TriedFor                                 time.Duration // since the first attempt of this redrive generation began; 0 for that attempt
-	RefusedFor                               time.Duration // since its current run of account errors began; 0: there is none
-	Overdue                                  time.Duration // since it was due, ignoring later holds; may be 0 for a first attempt
-	Unanswered                               int           // calls that got no response
-	Resumed                                  bool          // a success has already ended one wait after such a call
-	Subqueue                                 string
-	Location                                 RowLocation
-	Warning                                  string   // set by a check, and stored if the job is sent
-	Senders                                  []string // the tenant's stored list of senders, set by a check; nil if it has none
+	ID              uuid.UUID
+	Tenant          string
+	Channel         string
+	Recipient       string
+	RecipientKey    string
+	Payload         []byte
+	TraceContext    string
+	IdempotencyKey  string // only of a job with a user
+	Priority        int16
+	AttemptCount    int16
+	MaxAttempts     int16
+	Rules           Rules
+	RedriveCount    int32
+	Park            bool
+	Packed          bool // Payload is a manifest; see LoadContents
+	Legacy          bool // stored by a release before schema version 15
+	CancelRequested bool // it was cancelled during an earlier claim
+	RedriveLimited  bool // a rate-limited background redrive requeued it
+	Recovered       bool // it is unknown whether the last attempt started
+	Provable        bool // a report could prove that an earlier attempt sent it
+	InDoubt         bool // like Provable, but no report has dropped that attempt
+	MayBeDelivered  bool // an ambiguous attempt since the last redrive may have sent it
+	Blamed          int  // job-specific failures while other jobs succeeded; 0 before the sixth attempt
+	NextAttemptAt   time.Time
+	FirstAttemptAt  time.Time
+	ExpiresIn       time.Duration // 0: never
+	ExpiresByPolicy bool          // a check has set ExpiresIn
+	TriedFor        time.Duration // since the first attempt of this redrive generation began; 0 for that attempt
+	RefusedFor      time.Duration // since its current run of account errors began; 0: there is none
+	Overdue         time.Duration // since it was due, ignoring later holds; may be 0 for a first attempt
+	Unanswered      int           // calls that got no response
+	Resumed         bool          // a success has already ended one wait after such a call
+	Subqueue        string
+	Location        RowLocation
+	Warning         string   // set by a check, and stored if the job is sent
+	Senders         []string // the tenant's stored list of senders, set by a check; nil if it has none
 
 	storedZone *string // nil unless SetTimeZone has changed TimeZone
 }

@@ -25,8 +25,9 @@ func column[Item, Value any](items []Item, value func(*Item) Value) pgtype.FlatA
 // columns describes the array parameters of a batch statement. Both the SQL and the arguments are generated from it, so
 // adding a column takes one entry and no manual renumbering.
 type columns[Item any] []struct {
-	name, sqlType string
-	values        parameter[Item]
+	name    string
+	sqlType string
+	values  parameter[Item]
 }
 
 // parameter builds a column's argument, for a batch or for a single item.

@@ -129,9 +129,11 @@ func (s *Store) keepOptOuts(
 	ctx context.Context, q Querier, addresses []string, tenant *string, selects func(ref uuid.UUID, e *Suppression) bool,
 ) error {
 	type owner struct {
-		Tenant, Channel, Address string
-		Ref                      uuid.UUID
-		Until                    pgtype.Timestamptz
+		Tenant  string
+		Channel string
+		Address string
+		Ref     uuid.UUID
+		Until   pgtype.Timestamptz
 	}
 	var owners []owner
 	err := Query(ctx, q, s.sql(addressOwnersSQL), []any{addresses, tenant, selects != nil}, func(rows pgx.Rows) error {

@@ -71,7 +71,9 @@ func byHash[T any](into map[string]T) func(pgx.Rows) error {
 	}
 }
 
-func distinct(hashes []string) []string { return slices.Compact(slices.Sorted(slices.Values(hashes))) }
+func distinct(hashes []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(hashes)))
+}
 
 // LoadContents adds a claimed job's contents to found. It does not read those that found already has, but removes them if they
 // are no longer stored.
@@ -113,9 +115,10 @@ var shareContentsSQL = register(`select c.hash, true from @contents c where c.ha
 var insertContentsSQL = register(`insert into @contents ({columns}) select {unnested}`, newContentColumns.parts(1)...)
 
 type newContent struct {
-	id           uuid.UUID
-	tenant, hash string
-	data         []byte
+	id     uuid.UUID
+	tenant string
+	hash   string
+	data   []byte
 }
 
 var newContentColumns = columns[newContent]{

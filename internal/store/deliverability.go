@@ -27,7 +27,12 @@ func (s Source) Compare(other Source) int {
 
 // DeliveryCounts counts sent jobs by delivery state. The fields are documented on notifyq.DeliverabilityCounts.
 type DeliveryCounts struct {
-	Sent, Delivered, Bounced, HardBounced, Complained, Dropped int
+	Sent        int
+	Delivered   int
+	Bounced     int
+	HardBounced int
+	Complained  int
+	Dropped     int
 }
 
 // Plus returns the sum of two counts.
@@ -40,9 +45,13 @@ func (c DeliveryCounts) Plus(d DeliveryCounts) DeliveryCounts {
 
 // CountFilter selects the jobs to count. A nil field matches all jobs, and an empty one the jobs that have no such name.
 type CountFilter struct {
-	Tenant, Channel, Group, Category *string
-	Created                          Period
-	ByGroup, ByCategory              bool
+	Tenant     *string
+	Channel    *string
+	Group      *string
+	Category   *string
+	Created    Period
+	ByGroup    bool
+	ByCategory bool
 }
 
 // acrossTenants reports whether the scan is ordered by tenant first, and not by creation time alone.
@@ -184,8 +193,10 @@ func (s *Store) CountDeliveries(ctx context.Context, pool *pgxpool.Pool, f Count
 // BounceCounts counts the hard bounces and complaints of one source.
 type BounceCounts struct {
 	Source
-	FirstJob, LastJob   uuid.UUID
-	Bounced, Complained int
+	FirstJob   uuid.UUID
+	LastJob    uuid.UUID
+	Bounced    int
+	Complained int
 }
 
 // Include extends the range of job IDs.
@@ -241,8 +252,9 @@ func (s *Store) PruneBounceCounts(ctx context.Context, pool *pgxpool.Pool, limit
 
 // RecentReports says whether delivery reports are in use, and counts a tenant's bad ones like [ReportRates].
 type RecentReports struct {
-	InUse               bool // in the last 30 days, a report arrived or was expected on some channel
-	Bounced, Complained int
+	InUse      bool // in the last 30 days, a report arrived or was expected on some channel
+	Bounced    int
+	Complained int
 }
 
 var recentReportsSQL = register(`

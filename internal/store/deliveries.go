@@ -237,12 +237,17 @@ const deliveryStateSQL = `num_nonnulls(e.published_at, e.parked_at, e.parked_at)
 
 // LoggedDelivery is an entry in an endpoint's delivery log.
 type LoggedDelivery struct {
-	ID, EventID                       uuid.UUID
-	JobID                             uuid.NullUUID
-	Topic                             string
-	State, Failures                   int32
-	ParkedReason, LastError           string
-	CreatedAt, NextAttemptAt, EndedAt time.Time
+	ID            uuid.UUID
+	EventID       uuid.UUID
+	JobID         uuid.NullUUID
+	Topic         string
+	State         int32
+	Failures      int32
+	ParkedReason  string
+	LastError     string
+	CreatedAt     time.Time
+	NextAttemptAt time.Time
+	EndedAt       time.Time
 }
 
 // DeliveryFilter selects deliveries of one endpoint.
@@ -336,9 +341,10 @@ const unreadableSQL = `e.last_error = '` + SecretUnreadable + `' and num_nonnull
 
 // UnreadableEndpoint is an endpoint with pending deliveries whose last error is SecretUnreadable.
 type UnreadableEndpoint struct {
-	Tenant, Name string
-	Deliveries   int
-	Since        time.Time
+	Tenant     string
+	Name       string
+	Deliveries int
+	Since      time.Time
 }
 
 var unreadableEndpointsSQL = register(`

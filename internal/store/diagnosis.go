@@ -45,11 +45,13 @@ type Situation struct {
 
 // JobEvent is the publication state of a job's event.
 type JobEvent struct {
-	ID                                   uuid.UUID
-	PublishedAt, ParkedAt, NextAttemptAt time.Time
-	Failures                             int32
-	Reason, Endpoint, LastError          string // why it is parked, and for which endpoint
-	DeferredFor                          string // the endpoint that it waits for
+	ID                          uuid.UUID
+	PublishedAt                 time.Time
+	ParkedAt                    time.Time
+	NextAttemptAt               time.Time
+	Failures                    int32
+	Reason, Endpoint, LastError string // why it is parked, and for which endpoint
+	DeferredFor                 string // the endpoint that it waits for
 }
 
 // AheadCap bounds the count of jobs ahead.
@@ -309,14 +311,17 @@ const ManyUsers = 5
 
 // Results counts a channel's recent jobs by the result of their last attempt.
 type Results struct {
-	Channel                string
-	Sent, Retrying, Failed int
-	Replaced               int // the failed jobs whose fallbacks have started
-	Repeated               int // the other failures at users' webhooks, except each user's first
-	Unlinked               int // the sent jobs with WarningNoLink
-	Ignored, WrongCategory Warned
-	Refused                int       // the retrying jobs that have an account error
-	RetryingJob            uuid.UUID // the latest one, or Nil
+	Channel       string
+	Sent          int
+	Retrying      int
+	Failed        int
+	Replaced      int // the failed jobs whose fallbacks have started
+	Repeated      int // the other failures at users' webhooks, except each user's first
+	Unlinked      int // the sent jobs with WarningNoLink
+	Ignored       Warned
+	WrongCategory Warned
+	Refused       int       // the retrying jobs that have an account error
+	RetryingJob   uuid.UUID // the latest one, or Nil
 }
 
 // resultsSample is how many of the latest jobs Results examines.

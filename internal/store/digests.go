@@ -29,20 +29,33 @@ const (
 
 // DigestBucket selects the items that belong together.
 type DigestBucket struct {
-	Tenant, User, Channel, Recipient, RecipientKey, Category, Key string
+	Tenant       string
+	User         string
+	Channel      string
+	Recipient    string
+	RecipientKey string
+	Category     string
+	Key          string
 	// Item is one of the items. The others have the same Web Push endpoint or chat webhook, or none if it has none.
 	Item uuid.UUID
 }
 
 // DigestItem is an item with the attributes that its digest inherits.
 type DigestItem struct {
-	ID                                       uuid.UUID
-	Payload                                  []byte
-	Recipient, Group, TimeZone, TraceContext string
-	Priority, MaxAttempts                    int16
-	Park, Templated                          bool
-	ScheduledAt, ExpiresAt                   time.Time
-	WindowEnd, LockedAt                      time.Time
+	ID           uuid.UUID
+	Payload      []byte
+	Recipient    string
+	Group        string
+	TimeZone     string
+	TraceContext string
+	Priority     int16
+	MaxAttempts  int16
+	Park         bool
+	Templated    bool
+	ScheduledAt  time.Time
+	ExpiresAt    time.Time
+	WindowEnd    time.Time
+	LockedAt     time.Time
 }
 
 // The worker claims nothing while it waits for a lock, and a frozen worker must not hold one for long.
@@ -184,9 +197,11 @@ select b.position - 1, x.*
 
 // AddressItem is one of a user's items at an address.
 type AddressItem struct {
-	Bucket                                  int // an index of the buckets
-	ID                                      uuid.UUID
-	IdempotencyKey, Recipient, RecipientKey string
+	Bucket         int // an index of the buckets
+	ID             uuid.UUID
+	IdempotencyKey string
+	Recipient      string
+	RecipientKey   string
 }
 
 // OtherAddresses returns one item of each bucket that differs from a given user's bucket only in its address.
@@ -215,8 +230,9 @@ update @notifications n set recipient = mine.recipient, recipient_key = mine.rec
 
 // BucketMove gives all items of a user's bucket another address.
 type BucketMove struct {
-	From                    DigestBucket
-	Recipient, RecipientKey string
+	From         DigestBucket
+	Recipient    string
+	RecipientKey string
 }
 
 // MoveBuckets also moves claimed items. It takes the buckets' locks, so that no builder has items with two addresses.
@@ -282,8 +298,13 @@ func itemEnding(reason string) string {
 	return ending{
 		rows: `where q.id = any($1::uuid[])`,
 		set: outcomeValues{
-			"status": `{cancelled}`, "reason": `'` + reason + `'`, "attempt_count": `q.attempt_count - q.status`,
-			"first_attempt_at": ``, "last_error": ``, "error_code": ``, "provider": ``,
+			"status":           `{cancelled}`,
+			"reason":           `'` + reason + `'`,
+			"attempt_count":    `q.attempt_count - q.status`,
+			"first_attempt_at": ``,
+			"last_error":       ``,
+			"error_code":       ``,
+			"provider":         ``,
 		},
 	}.ctes()
 }

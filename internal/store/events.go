@@ -76,11 +76,13 @@ func (d EventDetails) appendTo(body []byte) []byte {
 // DetailedEvent is an event of notifyq's that stores its body and details, because they cannot be derived from an outcome.
 type DetailedEvent struct {
 	EventDetails
-	JobID                    uuid.UUID
-	ID                       uuid.UUID
-	Topic, Key, RecipientKey string
-	Body                     []byte // a JSON object without the details
-	Outbox                   bool   // the service has opted in to the topic
+	JobID        uuid.UUID
+	ID           uuid.UUID
+	Topic        string
+	Key          string
+	RecipientKey string
+	Body         []byte // a JSON object without the details
+	Outbox       bool   // the service has opted in to the topic
 }
 
 var detailedEventColumns = columns[DetailedEvent]{
@@ -133,15 +135,17 @@ func (s *Store) PublishJobEvents(ctx context.Context, tx Querier, events []Detai
 // application event.
 type ClaimedEvent struct {
 	EventDetails
-	ID, JobID  uuid.UUID
-	Status     int16
-	Topic, Key string
-	Body       []byte
-	CreatedAt  time.Time
-	ClaimedAt  time.Time
-	Due        Cursor
-	Failures   int32
-	Delivery   *ClaimedDelivery // set by ClaimDeliveries
+	ID        uuid.UUID
+	JobID     uuid.UUID
+	Status    int16
+	Topic     string
+	Key       string
+	Body      []byte
+	CreatedAt time.Time
+	ClaimedAt time.Time
+	Due       Cursor
+	Failures  int32
+	Delivery  *ClaimedDelivery // set by ClaimDeliveries
 }
 
 // Scans outbox_events_due from a cursor, like claimSQL. next_attempt_at is set to the lease expiry, which hides the row
@@ -258,18 +262,22 @@ func (s *Store) RenewEvents(ctx context.Context, pool *pgxpool.Pool, claims Clai
 // EventFailed is a claim that ends with a failure, after which the event waits or is parked. Parked is the reason, or
 // empty.
 type EventFailed struct {
-	ID, Token               uuid.UUID
-	Delay                   time.Duration
-	Error, Parked, Endpoint string
-	Uncounted               bool // it was not sent this time
+	ID        uuid.UUID
+	Token     uuid.UUID
+	Delay     time.Duration
+	Error     string
+	Parked    string
+	Endpoint  string
+	Uncounted bool // it was not sent this time
 }
 
 // EventReleased is a claim released without a failure. A disabled endpoint parks the event until it is enabled;
 // if it has been enabled meanwhile, the event is due after Delay like any other.
 type EventReleased struct {
-	ID, Token uuid.UUID
-	Delay     time.Duration
-	Disabled  EndpointKey // zero: none
+	ID       uuid.UUID
+	Token    uuid.UUID
+	Delay    time.Duration
+	Disabled EndpointKey // zero: none
 	// DeferredFor, if set, names the endpoint for which ResumeEvents can end the delay early.
 	DeferredFor string
 }

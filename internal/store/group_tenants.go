@@ -31,8 +31,9 @@ func collectWithForcedPlan[T any](ctx context.Context, q Querier, sql string, ar
 
 // GroupState says whether a tenant's group has jobs, and when it was paused.
 type GroupState struct {
-	HasJobs                        bool
-	PausedAt, PausedInAllTenantsAt time.Time
+	HasJobs              bool
+	PausedAt             time.Time
+	PausedInAllTenantsAt time.Time
 }
 
 var groupStateSQL = register(`
@@ -250,8 +251,10 @@ func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, actio
 			return done, err
 		}
 		done = Swept{
-			Cancelled: done.Cancelled + part.Cancelled, InFlight: done.InFlight + part.InFlight, Resumed: done.Resumed + part.Resumed,
-			More: done.More || part.More,
+			Cancelled: done.Cancelled + part.Cancelled,
+			InFlight:  done.InFlight + part.InFlight,
+			Resumed:   done.Resumed + part.Resumed,
+			More:      done.More || part.More,
 		}
 	}
 	return done, nil

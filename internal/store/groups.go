@@ -83,9 +83,11 @@ var sweepGroupSQL = register(`select * from @sweep_group($1, $2, $3)`)
 
 // Swept is the result of one batch of a group's cancellation or resumption.
 type Swept struct {
-	Cancelled, InFlight, Resumed int
-	More                         bool
-	Items                        int // inbox items that a cancellation removed
+	Cancelled int
+	InFlight  int
+	Resumed   int
+	More      bool
+	Items     int // inbox items that a cancellation removed
 }
 
 func (w *Swept) scan(row pgx.Row) error {
@@ -97,7 +99,11 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action G
 	if g.Tenant == AllTenants {
 		return s.changeInAllTenants(ctx, q, g.Name, action, by)
 	}
-	steps := map[GroupAction][]statement{PauseGroup: {pauseGroupSQL}, ResumeGroup: {resumeGroupSQL}, CancelGroup: {lockGroupSQL, cancelGroupSQL}}
+	steps := map[GroupAction][]statement{
+		PauseGroup:  {pauseGroupSQL},
+		ResumeGroup: {resumeGroupSQL},
+		CancelGroup: {lockGroupSQL, cancelGroupSQL},
+	}
 	for _, step := range steps[action] {
 		if _, err := q.Exec(ctx, s.sql(step), g.Tenant, g.Name); err != nil {
 			return done, err

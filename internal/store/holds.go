@@ -25,9 +25,10 @@ const (
 
 // Scope is a set of a channel's jobs that can fail together. Fields that its kind does not use are zero.
 type Scope struct {
-	Kind                ScopeKind
-	Tenant, Destination string
-	Recipient           int64 // a hash
+	Kind        ScopeKind
+	Tenant      string
+	Destination string
+	Recipient   int64 // a hash
 }
 
 // Hold is a scope that workers hold back. Times are relative to the statement, so that no worker's clock matters.
@@ -196,10 +197,16 @@ func (s *Store) PruneHolds(ctx context.Context, pool *pgxpool.Pool, limit int) (
 // HoldRow is a live [Hold] as reports show it, with times from the database's clock.
 type HoldRow struct {
 	Scope
-	Channel, Provider, Cause string
-	Open, Wide, FailedOver   bool
-	Job                      uuid.UUID
-	Since, ProbeAt, RetryAt  time.Time
+	Channel    string
+	Provider   string
+	Cause      string
+	Open       bool
+	Wide       bool
+	FailedOver bool
+	Job        uuid.UUID
+	Since      time.Time
+	ProbeAt    time.Time
+	RetryAt    time.Time
 }
 
 // maxHolds bounds the list of holds.

@@ -95,10 +95,11 @@ const (
 
 // Move gives a claimed job another address.
 type Move struct {
-	Job                     *Claimed
-	Token                   uuid.UUID
-	Recipient, RecipientKey string
-	From                    string // the canonical form of the old address
+	Job          *Claimed
+	Token        uuid.UUID
+	Recipient    string
+	RecipientKey string
+	From         string // the canonical form of the old address
 }
 
 // subqueue keeps only the parts that do not depend on the address.
@@ -164,8 +165,9 @@ func (s *Store) MoveJobs(ctx context.Context, pool *pgxpool.Pool, moves []Move) 
 
 // HookWait is a job that waits because a hook has failed.
 type HookWait struct {
-	Channel, WaitsFor string
-	Job               uuid.UUID
+	Channel  string
+	WaitsFor string
+	Job      uuid.UUID
 }
 
 // hookWaitSample is how many jobs of each partition HookWaits reads. longestHookWait covers every delay after a hook's failure.

@@ -13,9 +13,10 @@ import (
 // indexScan describes an index scan on table. columns are the leading index columns, which must equal values and are
 // followed by id. only is the partial index predicate.
 type indexScan struct {
-	table           string
-	columns, values []string
-	only            []string
+	table   string
+	columns []string
+	values  []string
+	only    []string
 	// shared reports whether the scan includes other tenants' entries.
 	shared bool
 }
@@ -56,7 +57,9 @@ func (w indexScan) entry(x string) []string { return append(prefixed(x, w.column
 // order returns the index order, and newestFirst its reverse.
 func (w indexScan) order(x string) string { return strings.Join(w.entry(x), ", ") }
 
-func (w indexScan) newestFirst(x string) string { return strings.Join(w.entry(x), " desc, ") + " desc" }
+func (w indexScan) newestFirst(x string) string {
+	return strings.Join(w.entry(x), " desc, ") + " desc"
+}
 
 // No job's id comes before firstID or after lastID.
 const (
@@ -89,7 +92,12 @@ func hasName(tenant *string) bool { return tenant != nil && *tenant != "" }
 // jobsOf scans a tenant's jobs, or all jobs if tenant is nil. tenantParameter is its placeholder in the statement.
 func jobsOf(tenant *string, tenantParameter string) indexScan {
 	if hasName(tenant) {
-		return indexScan{table: "@notifications", columns: []string{"tenant"}, values: []string{tenantParameter}, only: []string{"tenant <> ''"}}
+		return indexScan{
+			table:   "@notifications",
+			columns: []string{"tenant"},
+			values:  []string{tenantParameter},
+			only:    []string{"tenant <> ''"},
+		}
 	}
 	return indexScan{table: "@notifications", shared: tenant != nil}
 }
@@ -97,24 +105,31 @@ func jobsOf(tenant *string, tenantParameter string) indexScan {
 // jobsIn scans a tenant's group.
 func jobsIn(groupParameter, tenantParameter string) indexScan {
 	return indexScan{
-		table: "@notifications", columns: []string{"group_name", "tenant"}, values: []string{groupParameter, tenantParameter},
-		only: []string{"group_name is not null"},
+		table:   "@notifications",
+		columns: []string{"group_name", "tenant"},
+		values:  []string{groupParameter, tenantParameter},
+		only:    []string{"group_name is not null"},
 	}
 }
 
 // jobsFor scans the jobs of a tenant's user.
 func jobsFor(userParameter, tenantParameter string) indexScan {
 	return indexScan{
-		table: "@notifications", columns: []string{"user_id", "tenant"}, values: []string{userParameter, tenantParameter},
-		only: []string{"user_id is not null"},
+		table:   "@notifications",
+		columns: []string{"user_id", "tenant"},
+		values:  []string{userParameter, tenantParameter},
+		only:    []string{"user_id is not null"},
 	}
 }
 
 // jobsTo is like jobsOf, for one recipient.
 func jobsTo(tenant *string, tenantParameter, keyParameter string) indexScan {
 	w := indexScan{
-		table: "@notifications", columns: []string{"recipient_key"}, values: []string{keyParameter}, only: []string{"recipient_key <> ''"},
-		shared: tenant != nil,
+		table:   "@notifications",
+		columns: []string{"recipient_key"},
+		values:  []string{keyParameter},
+		only:    []string{"recipient_key <> ''"},
+		shared:  tenant != nil,
 	}
 	if hasName(tenant) {
 		w.columns, w.values = []string{"tenant", "recipient_key"}, []string{tenantParameter, keyParameter}
@@ -135,7 +150,12 @@ func jobsAt(tenant *string, tenantParameter, addressParameter string) indexScan 
 
 // endedAs is like jobsOf, for one final status other than SENT.
 func endedAs(tenant *string, tenantParameter, statusParameter string) indexScan {
-	w := indexScan{table: "@notification_outcomes", columns: []string{"status"}, values: []string{statusParameter}, only: []string{"status <> {sent}"}}
+	w := indexScan{
+		table:   "@notification_outcomes",
+		columns: []string{"status"},
+		values:  []string{statusParameter},
+		only:    []string{"status <> {sent}"},
+	}
 	if tenant != nil {
 		w.columns, w.values = []string{"tenant", "status"}, []string{tenantParameter, statusParameter}
 	}

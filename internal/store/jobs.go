@@ -14,19 +14,37 @@ import (
 // Job is a job's current state, without its payload.
 type Job struct {
 	Options
-	WaitsFor                                               string // see Waiting
-	ID                                                     uuid.UUID
-	Status                                                 int16
-	Tenant, Key, Recipient, Channel                        string
-	Priority, AttemptCount, MaxAttempts                    int16
-	RedriveCount                                           int32
-	Granted, PrivateReason                                 bool
-	LastError, Reason, ProviderID, LockedBy                string
-	ErrorCode, Provider, Warning                           string
-	ScheduledAt, NextAttemptAt, ExpiresAt, LeasedUntil     time.Time
-	DeliveryState                                          string
-	DeliveryStateAt                                        time.Time
-	FinishedAt, LastRedrivenAt, ErasedAt, Created, Updated time.Time
+	WaitsFor        string // see Waiting
+	ID              uuid.UUID
+	Status          int16
+	Tenant          string
+	Key             string
+	Recipient       string
+	Channel         string
+	Priority        int16
+	AttemptCount    int16
+	MaxAttempts     int16
+	RedriveCount    int32
+	Granted         bool
+	PrivateReason   bool
+	LastError       string
+	Reason          string
+	ProviderID      string
+	LockedBy        string
+	ErrorCode       string
+	Provider        string
+	Warning         string
+	ScheduledAt     time.Time
+	NextAttemptAt   time.Time
+	ExpiresAt       time.Time
+	LeasedUntil     time.Time
+	DeliveryState   string
+	DeliveryStateAt time.Time
+	FinishedAt      time.Time
+	LastRedrivenAt  time.Time
+	ErasedAt        time.Time
+	Created         time.Time
+	Updated         time.Time
 }
 
 // jobColumns reads a job from its three tables. Each transition is one statement, so a job is never seen halfway
@@ -136,11 +154,15 @@ func (j *Job) targets() []any {
 
 // Attempt is one recorded attempt. The last attempt of a sent job is derived from its outcome, unless a report settled it.
 type Attempt struct {
-	RedriveCount         int32
-	Number               int16
-	StartedAt, EndedAt   time.Time
-	Class, Error, Worker string
-	ErrorCode, Provider  string
+	RedriveCount int32
+	Number       int16
+	StartedAt    time.Time
+	EndedAt      time.Time
+	Class        string
+	Error        string
+	Worker       string
+	ErrorCode    string
+	Provider     string
 }
 
 const attemptColumnsSQL = `a.redrive_count, a.number, a.started_at, a.ended_at, a.class, coalesce(a.error, ''), a.worker,

@@ -76,9 +76,10 @@ func (s *Store) Renew(ctx context.Context, pool *pgxpool.Pool, claims Claims, d 
 
 // Assignment is a claim whose call is about to start.
 type Assignment struct {
-	ID, Token uuid.UUID
-	Provider  string // empty if the channel has only one
-	Scope     string // of its subqueue
+	ID       uuid.UUID
+	Token    uuid.UUID
+	Provider string // empty if the channel has only one
+	Scope    string // of its subqueue
 }
 
 var assignmentColumns = columns[Assignment]{
@@ -215,9 +216,11 @@ select id, status, attempt_count, reason from gone`, "{deliveries}", fanOutGoneS
 	set: outcomeValues{
 		"status":     `case when q.cancel_reason is null then {dead_lettered} else {cancelled} end`,
 		"reason":     `coalesce(q.cancel_reason, stale.reason)`,
-		"last_error": `{lease_expired}`, "error_code": ``,
+		"last_error": `{lease_expired}`,
+		"error_code": ``,
 	},
-	eventIf: `$2`, skipExistingEvent: true,
+	eventIf:           `$2`,
+	skipExistingEvent: true,
 }.ctes())
 
 // Recovered describes the expired claims that Recover ended.
@@ -295,11 +298,13 @@ select array(select id from gone where status = {failed}),
        `+anyExpireAfterSQL, "{deliveries}", fanOutGoneSQL("status", "reason"), "{end}", ending{
 	rows: `using over where q.id = any(array[over.id])`,
 	set: outcomeValues{
-		"status": `case when over.cancelled is null then {failed} else {cancelled} end`, "reason": `coalesce(over.cancelled, 'expired')`,
+		"status":     `case when over.cancelled is null then {failed} else {cancelled} end`,
+		"reason":     `coalesce(over.cancelled, 'expired')`,
 		"error_code": `coalesce(case when over.cancelled is null then over.quiet_code end, q.error_code)`,
 	},
-	freeSlot: slotIsUnused,
-	eventIf:  `$2`, skipExistingEvent: true,
+	freeSlot:          slotIsUnused,
+	eventIf:           `$2`,
+	skipExistingEvent: true,
 }.ctes())
 
 // Expired describes the jobs that Expire has failed.

@@ -153,7 +153,9 @@ func (p Period) end() uuid.UUID {
 	return FirstIDAt(p.Until)
 }
 
-func (p Period) contains(id uuid.UUID) bool { return !isOlder(id, p.start()) && isOlder(id, p.end()) }
+func (p Period) contains(id uuid.UUID) bool {
+	return !isOlder(id, p.start()) && isOlder(id, p.end())
+}
 
 func isOlder(a, b uuid.UUID) bool { return bytes.Compare(a[:], b[:]) < 0 }
 
@@ -242,13 +244,20 @@ func (f Filter) indexScan() (w indexScan, exact bool) {
 		w, exact = endedAs(f.Tenant, tenant, status), true
 	case hasName(f.Tenant):
 		w = indexScan{
-			table: "@notification_queue", columns: []string{"tenant", "status"}, values: []string{tenant, status}, only: []string{"tenant <> ''"},
+			table:   "@notification_queue",
+			columns: []string{"tenant", "status"},
+			values:  []string{tenant, status},
+			only:    []string{"tenant <> ''"},
 		}
 		exact = true
 	case *f.Status == StatusPending:
 		w = indexScan{table: "@notification_queue", shared: f.Tenant != nil}
 	default:
-		w, exact = indexScan{table: "@notification_queue", only: []string{"status = {processing}"}, shared: f.Tenant != nil}, true
+		w, exact = indexScan{
+			table:  "@notification_queue",
+			only:   []string{"status = {processing}"},
+			shared: f.Tenant != nil,
+		}, true
 	}
 	return w, exact && !w.shared && f.Channel == nil && f.Error == ErrorFilter{} && f.ProviderID == "" && !f.byJobRow()
 }

@@ -39,9 +39,11 @@ const (
 
 // ItemFilter selects inbox items that wait for their time, or for the end of a pause. Empty fields other than Tenant match all.
 type ItemFilter struct {
-	GroupKey            // Tenant may be AllTenants, unless User or StoredBefore is set
-	Category, User, Key string
-	StoredBefore        time.Time // requires a group
+	GroupKey     // Tenant may be AllTenants, unless User or StoredBefore is set
+	Category     string
+	User         string
+	Key          string
+	StoredBefore time.Time // requires a group
 }
 
 func (f ItemFilter) args(more ...any) []any {

@@ -21,14 +21,20 @@ import (
 // NewJob is one notification to insert, checked by the caller.
 type NewJob struct {
 	Options
-	Tenant, Key, Recipient, RecipientKey, Channel string
-	Fingerprint, Payload                          []byte
-	TraceContext                                  string
-	Priority, MaxAttempts                         int16
-	Park                                          bool
-	SendAt                                        time.Time // zero: now plus Delay
-	Delay                                         time.Duration
-	ExpiresAt                                     time.Time
+	Tenant       string
+	Key          string
+	Recipient    string
+	RecipientKey string
+	Channel      string
+	Fingerprint  []byte
+	Payload      []byte
+	TraceContext string
+	Priority     int16
+	MaxAttempts  int16
+	Park         bool
+	SendAt       time.Time // zero: now plus Delay
+	Delay        time.Duration
+	ExpiresAt    time.Time
 	// AttemptsLeftOut and ParkLeftOut mean that MaxAttempts and Park come from the client's defaults.
 	AttemptsLeftOut, ParkLeftOut bool
 	// Packed, if set, is stored in place of Payload; see InsertInSteps.
@@ -64,11 +70,14 @@ const (
 
 // Inserted is the result of inserting one job. A zero ID means that it was not stored; ReadBack finds the reason.
 type Inserted struct {
-	ID, FallbackID                        uuid.UUID
-	CreatedAt, ScheduledAt, NextAttemptAt time.Time
-	Transaction                           int64 // see EndedTransactions
-	HandedOff                             bool  // stored as claimed; see Handoff
-	Rules                                 Rules // set if HandedOff
+	ID            uuid.UUID
+	FallbackID    uuid.UUID
+	CreatedAt     time.Time
+	ScheduledAt   time.Time
+	NextAttemptAt time.Time
+	Transaction   int64 // see EndedTransactions
+	HandedOff     bool  // stored as claimed; see Handoff
+	Rules         Rules // set if HandedOff
 }
 
 // Handoff identifies an in-process worker that receives jobs directly. Due jobs on its channels are inserted already

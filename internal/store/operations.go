@@ -163,19 +163,26 @@ func (s *Store) CancelMarked(ctx context.Context, pool *pgxpool.Pool, limit int)
 
 // AuditEntry is a row of the audit log.
 type AuditEntry struct {
-	ID             int64
-	Tenant         *string // nil if the action was not limited to a tenant
-	JobID, EventID uuid.UUID
-	Affected       int
+	ID       int64
+	Tenant   *string // nil if the action was not limited to a tenant
+	JobID    uuid.UUID
+	EventID  uuid.UUID
+	Affected int
 	Operation
 
-	Channel, Group, Category, Endpoint, KeyName, User string
+	Channel  string
+	Group    string
+	Category string
+	Endpoint string
+	KeyName  string
+	User     string
 }
 
 // AuditFilter selects audit log entries. A zero field matches all.
 type AuditFilter struct {
-	Tenant      *string
-	What, Actor string
+	Tenant *string
+	What   string
+	Actor  string
 }
 
 // AuditScan is the number of entries that one call to AuditLog examines, because actions and actors have no index.

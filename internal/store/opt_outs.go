@@ -225,8 +225,12 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 		if err == nil {
 			err = s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
 				return []journal.Event{{
-					Type: journal.PreferenceChanged, Tenant: e.Tenant, ProfileHash: k.Pseudonym(NameProfile, e.Owner.String()),
-					Category: e.Category, Channel: e.chosenChannel, Removed: true,
+					Type:        journal.PreferenceChanged,
+					Tenant:      e.Tenant,
+					ProfileHash: k.Pseudonym(NameProfile, e.Owner.String()),
+					Category:    e.Category,
+					Channel:     e.chosenChannel,
+					Removed:     true,
 				}}
 			})
 		}
@@ -268,7 +272,13 @@ func (s *Store) hashOptOuts(ctx context.Context, q Querier, derived []Suppressio
 	for _, e := range derived {
 		if !e.device {
 			kept = append(kept, Suppression{
-				Address: e.Address, Tenant: e.Tenant, Channel: e.Channel, Category: e.Category, Reason: e.Reason, Provider: e.Provider, Erased: true,
+				Address:  e.Address,
+				Tenant:   e.Tenant,
+				Channel:  e.Channel,
+				Category: e.Category,
+				Reason:   e.Reason,
+				Provider: e.Provider,
+				Erased:   true,
 			})
 		}
 	}

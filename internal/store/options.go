@@ -38,8 +38,9 @@ type Options struct {
 	DigestSize   int           // of a digest
 
 	// Only the SQL functions for fallbacks write these.
-	FallbackStarted         bool
-	FallbackID, FallbackFor uuid.UUID
+	FallbackStarted bool
+	FallbackID      uuid.UUID
+	FallbackFor     uuid.UUID
 	// SharedFallback is the first fallback of a job whose user has several devices; package users writes it.
 	SharedFallback uuid.UUID
 
@@ -71,16 +72,20 @@ const commonOptions = 3
 
 // jobOption is the column of one option. A zero field is stored as NULL.
 type jobOption struct {
-	column, sqlType string
-	values          parameter[NewJob] // zero if the insert does not write the column
-	scan            func(o *Options, text string) error
+	column  string
+	sqlType string
+	values  parameter[NewJob] // zero if the insert does not write the column
+	scan    func(o *Options, text string) error
 }
 
 func readOnlyOption[T any](column string, parse func(string) (T, error), field func(*Options) *T) jobOption {
-	return jobOption{column: column, scan: func(o *Options, text string) (err error) {
-		*field(o), err = parse(text)
-		return err
-	}}
+	return jobOption{
+		column: column,
+		scan: func(o *Options, text string) (err error) {
+			*field(o), err = parse(text)
+			return err
+		},
+	}
 }
 
 func writtenOption[T any, Value comparable](

@@ -12,20 +12,26 @@ import (
 
 // ParkedEvent is an event that failed permanently or whose endpoint is disabled.
 type ParkedEvent struct {
-	ID, JobID                   uuid.UUID
-	Status                      int16
-	Topic, Key                  string
-	Endpoint, Reason, LastError string
-	Failures                    int32
-	CreatedAt, ParkedAt         time.Time
+	ID        uuid.UUID
+	JobID     uuid.UUID
+	Status    int16
+	Topic     string
+	Key       string
+	Endpoint  string
+	Reason    string
+	LastError string
+	Failures  int32
+	CreatedAt time.Time
+	ParkedAt  time.Time
 }
 
 // ParkedFilter selects parked events. An empty field matches all events.
 type ParkedFilter struct {
-	Endpoint, Reason string
-	Since            time.Time // parked at or after
-	OrHeld           bool      // or held for their endpoint, at any time
-	After            uuid.UUID // exclusive lower bound on the ID
+	Endpoint string
+	Reason   string
+	Since    time.Time // parked at or after
+	OrHeld   bool      // or held for their endpoint, at any time
+	After    uuid.UUID // exclusive lower bound on the ID
 }
 
 // There is one statement per index, because a shared plan would scan the larger one. outbox_events_parked and

@@ -22,9 +22,10 @@ const (
 
 // Process is a running process with the settings that it registered.
 type Process struct {
-	ID         uuid.UUID // unique to each run
-	Role, Name string
-	Settings   []registration.Setting // nil if this release cannot read them
+	ID       uuid.UUID // unique to each run
+	Role     string
+	Name     string
+	Settings []registration.Setting // nil if this release cannot read them
 }
 
 // ProcessInterval is how often an API or a standalone relay renews its row. processTTL is how long the row then counts.

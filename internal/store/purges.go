@@ -19,9 +19,10 @@ import (
 
 // Purge is the state of a tenant's latest purge. It is zero if there is none.
 type Purge struct {
-	Tenant                string
-	Jobs                  int
-	StartedAt, FinishedAt time.Time
+	Tenant     string
+	Jobs       int
+	StartedAt  time.Time
+	FinishedAt time.Time
 }
 
 // Running reports whether the purge has started and not finished.
@@ -69,7 +70,11 @@ on conflict (tenant) do update set actor = excluded.actor, started_at = excluded
 func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by By) (Purge, error) {
 	// The event comes first, so that a replay finds the purge newer than its own event.
 	err := s.WriteRestoreEvents(ctx, tx, func(k *Secret) []journal.Event {
-		return []journal.Event{{Type: journal.TenantPurged, Tenant: limits.Tenant, TenantHash: k.Pseudonym(NameTenant, limits.Tenant)}}
+		return []journal.Event{{
+			Type:       journal.TenantPurged,
+			Tenant:     limits.Tenant,
+			TenantHash: k.Pseudonym(NameTenant, limits.Tenant),
+		}}
 	})
 	if err != nil {
 		return Purge{}, err

@@ -27,17 +27,21 @@ type Reservation struct {
 //   - the latest Past bookings that fell due within Window;
 //   - the first Near and the last Last future reservations, and as many of HIGH jobs.
 type Reading struct {
-	Key              uuid.UUID
-	Channel          string
-	Window, Ahead    time.Duration
-	Past, Near, Last int
+	Key     uuid.UUID
+	Channel string
+	Window  time.Duration
+	Ahead   time.Duration
+	Past    int
+	Near    int
+	Last    int
 }
 
 // Deferral requeues a claimed job until Due and refunds its attempt. If Book is set, it also books that slot.
 type Deferral struct {
-	ID, Token uuid.UUID
-	Due       time.Time
-	Book      *Reservation
+	ID    uuid.UUID
+	Token uuid.UUID
+	Due   time.Time
+	Book  *Reservation
 }
 
 // Advisory locks serialize a recipient's admissions, because a new recipient has no row to lock. Keys are hashes; a
@@ -295,11 +299,12 @@ func deferArgs(all []Deferral) []any {
 
 // FirstAdmission requests admission for one job of a recipient that is clearly below its limits.
 type FirstAdmission struct {
-	JobID, Key uuid.UUID
-	Lock       int64 // the recipient's lock key
-	Channel    string
-	Usage      *Usage // nil if no category limit applies
-	UsageOnly  bool   // none of the worker's limits applies
+	JobID     uuid.UUID
+	Key       uuid.UUID
+	Lock      int64 // the recipient's lock key
+	Channel   string
+	Usage     *Usage // nil if no category limit applies
+	UsageOnly bool   // none of the worker's limits applies
 	// OthersAllowed is how many slots the recipient may already have within Usage.Keep.
 	OthersAllowed int
 }

@@ -86,7 +86,8 @@ func registerEventForms(table string) statement {
 
 // Form is a stored recipient key with one of its recipients.
 type Form struct {
-	Key, Recipient string
+	Key       string
+	Recipient string
 	// JobKey is set by AddressForms, for which Key and Recipient are an address. It is the key of one job to that address.
 	JobKey string
 }

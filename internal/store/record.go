@@ -14,7 +14,8 @@ import (
 
 // Sent is a claim whose delivery was accepted.
 type Sent struct {
-	ID, Token    uuid.UUID
+	ID           uuid.UUID
+	Token        uuid.UUID
 	RedriveCount int32 // as claimed; determines the event's id
 	ProviderID   string
 	Warning      string
@@ -25,30 +26,40 @@ type Sent struct {
 // Ended is a claim that ends its job in FAILED, DEAD_LETTERED or CANCELLED. Class is empty if there was no attempt to record, as
 // for a job that expired before its call; the attempt that the claim counted is then refunded.
 type Ended struct {
-	ID, Token            uuid.UUID
-	Status               int16
-	Reason, Error, Class string
-	ErrorCode, Effect    string
-	OptOut               string // the suppression reason, if the refusal may be an opt-out
-	StartedAgo, Lasted   time.Duration
+	ID         uuid.UUID
+	Token      uuid.UUID
+	Status     int16
+	Reason     string
+	Error      string
+	Class      string
+	ErrorCode  string
+	Effect     string
+	OptOut     string // the suppression reason, if the refusal may be an opt-out
+	StartedAgo time.Duration
+	Lasted     time.Duration
 }
 
 // Retried is a claim that is requeued after a counted attempt.
 type Retried struct {
-	ID, Token          uuid.UUID
-	Delay              time.Duration
-	Error, Class       string
-	ErrorCode, Effect  string
-	Subqueue           string // moves the job, unless it is empty
-	StartedAgo, Lasted time.Duration
-	Refused            bool   // Error is an account error
-	Unanswered         bool   // the call got no response
-	ResumeOn           string // the scope in which a success ends Delay early; see ResumeJobs
+	ID         uuid.UUID
+	Token      uuid.UUID
+	Delay      time.Duration
+	Error      string
+	Class      string
+	ErrorCode  string
+	Effect     string
+	Subqueue   string // moves the job, unless it is empty
+	StartedAgo time.Duration
+	Lasted     time.Duration
+	Refused    bool   // Error is an account error
+	Unanswered bool   // the call got no response
+	ResumeOn   string // the scope in which a success ends Delay early; see ResumeJobs
 }
 
 // Released is a claim that ends without using an attempt.
 type Released struct {
-	ID, Token uuid.UUID
+	ID        uuid.UUID
+	Token     uuid.UUID
 	Error     string // the provider's, if it was called; otherwise the last error stays
 	ErrorCode string
 	Refused   bool          // Error is an account error
@@ -64,11 +75,12 @@ const (
 
 // Waiting is a claim that the pre-send checks return to the queue.
 type Waiting struct {
-	ID, Token uuid.UUID
-	For       string // stored until the next claim, for Explain
-	Delay     time.Duration
-	Until     time.Time // the exact end of Delay, if it is known
-	Premise   *Premise  // may be nil
+	ID      uuid.UUID
+	Token   uuid.UUID
+	For     string // stored until the next claim, for Explain
+	Delay   time.Duration
+	Until   time.Time // the exact end of Delay, if it is known
+	Premise *Premise  // may be nil
 }
 
 // Premise is the stored state from which a long wait follows. A change of that state wakes the waiting jobs, but cannot see a
@@ -127,7 +139,12 @@ func registerSent(found string) statement {
                    unnest($5::uuid[]) as event, unnest($6::text[]) as warning, unnest($7::text[]::json[]) as rendering,
                    generate_subscripts($1::uuid[], 1)) f
      where {found} and q.claim_token = f.token`,
-		set:       outcomeValues{"status": `{sent}`, "provider_id": `f.provider_id`, "warning": `f.warning`, "rendering": `f.rendering`},
+		set: outcomeValues{
+			"status":      `{sent}`,
+			"provider_id": `f.provider_id`,
+			"warning":     `f.warning`,
+			"rendering":   `f.rendering`,
+		},
 		returning: `q.channel, f.event`,
 	}.ctes(), "{found}", found)
 }
@@ -407,7 +424,9 @@ var endedColumns = columns[Ended]{
 	{"opt_out", "text", of(func(f *Ended) pgtype.Text { return optional(f.OptOut) })},
 }
 
-func endedArgs(batch *Batch) []any { return endedColumns.args(batch.Ended, batch.Worker, batch.Events) }
+func endedArgs(batch *Batch) []any {
+	return endedColumns.args(batch.Ended, batch.Worker, batch.Events)
+}
 
 // retriedColumns follow the worker parameter.
 var retriedColumns = columns[Retried]{

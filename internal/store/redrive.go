@@ -161,8 +161,9 @@ func (b *Bulk) scope() []any {
 
 // redriveScan is an index scan for redrive candidates, either by status or by one recipient key.
 type redriveScan struct {
-	find, length statement
-	key          string
+	find   statement
+	length statement
+	key    string
 }
 
 func registerRedriveScan(w indexScan) redriveScan {

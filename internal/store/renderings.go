@@ -72,7 +72,8 @@ func (r *Rendering) Encode() string {
 
 // RenderState is what is stored about the rendering of a job.
 type RenderState struct {
-	Exists, Sent   bool
+	Exists         bool
+	Sent           bool
 	FirstAttemptAt time.Time
 	Unread         *int       // nil unless a template has read it
 	Rendering      *Rendering // nil if none was recorded

@@ -51,7 +51,9 @@ const (
 )
 
 // Pseudonym returns the keyed hash that stands for a name in events.
-func (k *Secret) Pseudonym(kind, name string) string { return k.Format(k.Hash(kind + "\x00" + name)) }
+func (k *Secret) Pseudonym(kind, name string) string {
+	return k.Format(k.Hash(kind + "\x00" + name))
+}
 
 var (
 	eventTimeSQL = register(`select statement_timestamp()`)
@@ -100,9 +102,18 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 		for _, e := range entries {
 			if !e.Undeliverable() {
 				events = append(events, journal.Event{
-					Type: journal.SuppressionChanged, AddressHashes: []string{k.Format(e.Hash)}, Tenant: e.Tenant, AllTenants: e.AllTenants,
-					Channel: e.Channel, Category: e.Category, Reason: e.Reason, Provider: e.Provider, Source: e.Source, JobCategory: e.JobCategory,
-					ExpiresAt: e.ExpiresAt.UTC(), Removed: removed,
+					Type:          journal.SuppressionChanged,
+					AddressHashes: []string{k.Format(e.Hash)},
+					Tenant:        e.Tenant,
+					AllTenants:    e.AllTenants,
+					Channel:       e.Channel,
+					Category:      e.Category,
+					Reason:        e.Reason,
+					Provider:      e.Provider,
+					Source:        e.Source,
+					JobCategory:   e.JobCategory,
+					ExpiresAt:     e.ExpiresAt.UTC(),
+					Removed:       removed,
 				})
 			}
 		}
@@ -142,7 +153,12 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 			return hex.EncodeToString(hash[:])
 		}
 		for some := range slices.Chunk(keys, journal.MaxNoticeHashes) {
-			e := journal.Event{Type: journal.NoticeWithdrawn, Tenant: tenant, TenantHash: k.Pseudonym(NameTenant, tenant), DueFrom: dueFrom.UTC()}
+			e := journal.Event{
+				Type:       journal.NoticeWithdrawn,
+				Tenant:     tenant,
+				TenantHash: k.Pseudonym(NameTenant, tenant),
+				DueFrom:    dueFrom.UTC(),
+			}
 			if group != "" {
 				e.GroupHash = keyed(TombstoneScope(group))
 			}
@@ -225,10 +241,14 @@ with given as materialized (
       from given g where o.id = any(array[g.id]) and o.status + 0 <> {sent}
     returning o.id, o.redrive_count, o.attempt_count
 ), `+settledSQL, "{end}", ending{
-		rows: reportedEnding.rows, freeSlot: slotIsBooked,
+		rows:     reportedEnding.rows,
+		freeSlot: slotIsBooked,
 		set: outcomeValues{
-			"status": `{sent}`, "reason": `'reported'`, "attempt_count": reportedEnding.set["attempt_count"],
-			"finished_at": `g.at`, "first_attempt_at": `coalesce(q.first_attempt_at, g.at)`,
+			"status":           `{sent}`,
+			"reason":           `'reported'`,
+			"attempt_count":    reportedEnding.set["attempt_count"],
+			"finished_at":      `g.at`,
+			"first_attempt_at": `coalesce(q.first_attempt_at, g.at)`,
 		},
 	}.ctes())
 
@@ -244,11 +264,17 @@ with given as materialized (
 select id from gone`, "{end}", ending{
 		rows: `using given g where q.id = any(array[g.id]) and q.cancel_reason is null and coalesce(q.last_redriven_at < g.at, true)`,
 		set: outcomeValues{
-			"status": `{dead_lettered}`, "reason": `'ambiguous'`, "last_error": lostOutcomeSQL, "error_code": ``,
-			"attempt_count": `least(q.attempt_count - q.status + 1, q.max_attempts)::smallint`,
-			"finished_at":   `g.at`, "first_attempt_at": `coalesce(q.first_attempt_at, g.at)`,
+			"status":           `{dead_lettered}`,
+			"reason":           `'ambiguous'`,
+			"last_error":       lostOutcomeSQL,
+			"error_code":       ``,
+			"attempt_count":    `least(q.attempt_count - q.status + 1, q.max_attempts)::smallint`,
+			"finished_at":      `g.at`,
+			"first_attempt_at": `coalesce(q.first_attempt_at, g.at)`,
 		},
-		freeSlot: slotIsBooked, eventIf: recordsEventsSQL, skipExistingEvent: true,
+		freeSlot:          slotIsBooked,
+		eventIf:           recordsEventsSQL,
+		skipExistingEvent: true,
 	}.ctes())
 
 	billReplayedSQL = register(`
@@ -273,8 +299,13 @@ select p.id from pairs p where exists (select from @notification_queue q where q
 	endLostClaimsSQL = register(`
 with {end}
 select count(*) from gone`, "{end}", ending{
-		rows: `where q.id = any($1::uuid[]) and coalesce(q.cancel_reason, '') <> ''`, freeSlot: slotIsBooked,
-		set: outcomeValues{"status": `{cancelled}`, "reason": `q.cancel_reason`, "attempt_count": `q.attempt_count - q.status`},
+		rows:     `where q.id = any($1::uuid[]) and coalesce(q.cancel_reason, '') <> ''`,
+		freeSlot: slotIsBooked,
+		set: outcomeValues{
+			"status":        `{cancelled}`,
+			"reason":        `q.cancel_reason`,
+			"attempt_count": `q.attempt_count - q.status`,
+		},
 	}.ctes())
 )
 
@@ -331,8 +362,9 @@ func (s *Store) EndLostClaims(ctx context.Context, tx Querier, ids []uuid.UUID) 
 // WaitingItem is an item that is in no digest yet.
 type WaitingItem struct {
 	DigestBucket
-	Address, Group         string // Address is the same for the items of one bucket
-	ScheduledAt, ExpiresAt time.Time
+	Address, Group string // Address is the same for the items of one bucket
+	ScheduledAt    time.Time
+	ExpiresAt      time.Time
 }
 
 var waitingItemsSQL = register(`
@@ -357,9 +389,11 @@ func (s *Store) WaitingItems(ctx context.Context, tx Querier) ([]WaitingItem, er
 
 // Name is an address, a user's ID or a stored user's ref, with the time since which a tenant's data has had it.
 type Name struct {
-	Kind, Text, Tenant string
-	User               string // the ID, if the name is from a stored user's row
-	Since              time.Time
+	Kind   string
+	Text   string
+	Tenant string
+	User   string // the ID, if the name is from a stored user's row
+	Since  time.Time
 }
 
 // No index has the hashes, so this reads whole tables. chr(10) stands for all tenants.
@@ -388,8 +422,11 @@ func (s *Store) EachName(ctx context.Context, tx Querier, all bool, visit func(N
 
 // Contact is a stored user's current address or device.
 type Contact struct {
-	Tenant, Ref, Channel, Canonical string
-	Device                          bool
+	Tenant    string
+	Ref       string
+	Channel   string
+	Canonical string
+	Device    bool
 }
 
 // Like namesSQL, these read whole tables.

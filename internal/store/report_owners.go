@@ -11,10 +11,12 @@ import (
 
 // SentMessage is a job that a report with a provider's message ID may be about.
 type SentMessage struct {
-	JobID                      uuid.UUID
-	ProviderID, Provider       string // Provider is empty unless the channel has several
-	Tenant, Channel, Recipient string
-	InFlight                   bool // its ProviderID is not known yet
+	JobID                uuid.UUID
+	ProviderID, Provider string // Provider is empty unless the channel has several
+	Tenant               string
+	Channel              string
+	Recipient            string
+	InFlight             bool // its ProviderID is not known yet
 }
 
 // An index on provider_id would slow every delivery, so this searches each recipient's latest jobs, and the latest of all.
@@ -41,9 +43,11 @@ func (s *Store) FindMessages(ctx context.Context, tx Querier, providerIDs, recip
 
 // Owner is what decides the scope of a job's reports. It outlives the job, because people complain weeks later.
 type Owner struct {
-	JobID                     uuid.UUID
-	Tenant, Channel, Category string
-	FinishedAt                time.Time // zero while the job exists
+	JobID      uuid.UUID
+	Tenant     string
+	Channel    string
+	Category   string
+	FinishedAt time.Time // zero while the job exists
 }
 
 // OwnerRetention is how long after a job has finished its Owner is kept.

@@ -10,8 +10,9 @@ import (
 
 // Rejection is a vendor's report webhook that has rejected every request since a time.
 type Rejection struct {
-	Tenant, Provider string
-	Since            time.Time
+	Tenant   string
+	Provider string
+	Since    time.Time
 }
 
 // Anyone can cause a rejection, so all processes together write a row at most once a minute.

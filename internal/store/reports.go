@@ -24,18 +24,26 @@ type ReportID struct{ JobID, Key uuid.UUID }
 // Report is a row of delivery_reports.
 type Report struct {
 	ReportID
-	At, ReceivedAt, RecheckAt  time.Time
-	SuppressFor                time.Duration
-	Authenticated, Events      bool
-	MayBeOptOut                bool
-	Kind, Provider, ProviderID string
-	Address, Code, Detail      string
-	List                       string
+	At            time.Time
+	ReceivedAt    time.Time
+	RecheckAt     time.Time
+	SuppressFor   time.Duration
+	Authenticated bool
+	Events        bool
+	MayBeOptOut   bool
+	Kind          string
+	Provider      string
+	ProviderID    string
+	Address       string
+	Code          string
+	Detail        string
+	List          string
 
 	// These are stored only for an unmatched report.
-	Tenant                *string // nil: any
-	Channel, RecipientKey string
-	LikelyTenants         []string // those whose jobs it may be about
+	Tenant        *string // nil: any
+	Channel       string
+	RecipientKey  string
+	LikelyTenants []string // those whose jobs it may be about
 }
 
 func (r *Report) ifUnmatched(s *string) pgtype.Text {
@@ -216,14 +224,16 @@ func (s *Store) DeleteReports(ctx context.Context, tx Querier, reports []Report)
 // ReportedJob is a job that a delivery report names.
 type ReportedJob struct {
 	EventDetails
-	ID                      uuid.UUID
-	Recipient, RecipientKey string
-	Sensitive, Erased       bool
-	HasFallback             bool
-	TriedElsewhere          bool   // it had an attempt before it moved to Recipient
-	ProviderID              string // set only if it has moved
-	State                   string
-	StateAt                 time.Time
+	ID             uuid.UUID
+	Recipient      string
+	RecipientKey   string
+	Sensitive      bool
+	Erased         bool
+	HasFallback    bool
+	TriedElsewhere bool   // it had an attempt before it moved to Recipient
+	ProviderID     string // set only if it has moved
+	State          string
+	StateAt        time.Time
 }
 
 var lockReportedJobsSQL = register(`
@@ -281,9 +291,11 @@ func (s *Store) ReportedPayload(ctx context.Context, tx Querier, job *ReportedJo
 
 // ReportCounts counts a channel's delivery reports.
 type ReportCounts struct {
-	Channel                        string
-	Delivered, Bounced, Complained int
-	Expected                       bool // retries on the channel wait for reports
+	Channel    string
+	Delivered  int
+	Bounced    int
+	Complained int
+	Expected   bool // retries on the channel wait for reports
 }
 
 const (
@@ -320,7 +332,9 @@ select statement_timestamp(), exists (select from @report_counts c where c.hour 
 
 // ReportRates holds a channel's counts for the last 24 whole hours and the current one.
 type ReportRates struct {
-	Sent, Bounced, Complained int
+	Sent       int
+	Bounced    int
+	Complained int
 }
 
 // The workers' counts lag and omit copies, and not every source reports deliveries, so the larger total is used.

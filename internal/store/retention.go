@@ -20,8 +20,9 @@ import (
 
 // Pruned is the result of one retention batch.
 type Pruned struct {
-	Read, Deleted int
-	Last          uuid.UUID // cursor for the next batch
+	Read    int
+	Deleted int
+	Last    uuid.UUID // cursor for the next batch
 }
 
 // IDs are time-ordered, and a job that finished before the cutoff was also created before it. Scanning the primary key

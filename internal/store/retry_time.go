@@ -12,7 +12,8 @@ import (
 
 // Overdue is a claim on a retry that starts later than its backoff required.
 type Overdue struct {
-	ID, Token   uuid.UUID
+	ID          uuid.UUID
+	Token       uuid.UUID
 	TenantUntil time.Time // the end of a hold by its tenant's limits or a hook, or zero
 }
 

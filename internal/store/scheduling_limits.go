@@ -61,7 +61,13 @@ func (s *Store) SchedulingLimits(ctx context.Context, q Querier, tenants []strin
 		var now time.Time
 		var horizon, room, reserve int64
 		_, err := pgx.ForEachRow(rows, []any{&tenant, &now, &horizon, &room, &reserve}, func() error {
-			found[tenant] = &SchedulingLimits{Now: now, Horizon: fromMicros(horizon), Room: int(room), Reserve: int(reserve), Purging: room < 0}
+			found[tenant] = &SchedulingLimits{
+				Now:     now,
+				Horizon: fromMicros(horizon),
+				Room:    int(room),
+				Reserve: int(reserve),
+				Purging: room < 0,
+			}
 			return nil
 		})
 		return err

@@ -89,7 +89,8 @@ func (s *Store) Evidence(ctx context.Context, pool *pgxpool.Pool, ids []uuid.UUI
 
 // Settlement records that a report has proven a job's delivery. Token is set if the caller holds an unstarted claim on it.
 type Settlement struct {
-	ID, Token  uuid.UUID
+	ID         uuid.UUID
+	Token      uuid.UUID
 	ProviderID string
 }
 
@@ -150,7 +151,9 @@ select id from settled`
 var reportedEnding = ending{
 	rows: `using given g where q.id = any(array[g.id])`,
 	set: outcomeValues{
-		"status": `{sent}`, "reason": `'reported'`, "provider_id": `g.provider_id`,
+		"status":        `{sent}`,
+		"reason":        `'reported'`,
+		"provider_id":   `g.provider_id`,
 		"attempt_count": `greatest(q.attempt_count - q.status, 1)::smallint`,
 	},
 	freeSlot: slotIsBooked,

@@ -195,7 +195,11 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 	values, targets := make([]any, len(types)), make([]any, len(types))
 	for i, column := range types {
 		targets[i] = &values[i]
-		all.columns[i] = pgconn.FieldDescription{Name: column.Name(), DataTypeOID: pgtype.TextOID, Format: pgtype.TextFormatCode}
+		all.columns[i] = pgconn.FieldDescription{
+			Name:        column.Name(),
+			DataTypeOID: pgtype.TextOID,
+			Format:      pgtype.TextFormatCode,
+		}
 		if known, ok := q.types.TypeForName(strings.ToLower(column.DatabaseTypeName())); ok {
 			all.columns[i].DataTypeOID = known.OID
 		}

@@ -246,7 +246,8 @@ type Outbox struct {
 	Capped                    bool  // a count stopped at EventCap
 	Published                 int64
 	Estimated                 bool // Published is an estimate
-	OldestPending, OldestDue  time.Duration
+	OldestPending             time.Duration
+	OldestDue                 time.Duration
 	Failing                   []int64 // one count per requested threshold
 	DisabledEndpoints         int64
 	DeliveryLag               time.Duration // OldestDue for tenants' deliveries
@@ -375,10 +376,14 @@ const outcomesCap = 2_000_000
 
 // OutcomesStep holds a channel's delivery outcomes in one time bucket.
 type OutcomesStep struct {
-	At                                  time.Time
-	Channel                             string
-	Sent, Retried, Failed, DeadLettered int
-	MeanLate, MostLate                  time.Duration
+	At           time.Time
+	Channel      string
+	Sent         int
+	Retried      int
+	Failed       int
+	DeadLettered int
+	MeanLate     time.Duration
+	MostLate     time.Duration
 }
 
 // Outcomes returns the non-empty buckets. until defaults to now, and since to three hours earlier. An empty channel

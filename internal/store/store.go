@@ -38,7 +38,11 @@ type Store struct {
 
 // New renders the statements for a schema, whose name must pass schema.ValidName.
 func New(name string, guards Guards) *Store {
-	return &Store{schema: name, expander: newExpander(name, guards), texts: make([]atomic.Pointer[string], len(registry))}
+	return &Store{
+		schema:   name,
+		expander: newExpander(name, guards),
+		texts:    make([]atomic.Pointer[string], len(registry)),
+	}
 }
 
 // Schema returns the name of the store's schema.

@@ -41,7 +41,9 @@ func (e *suppressionEvent) body() pgtype.Text {
 }
 
 // suppressionEventKey is the recipient_key by which erasure finds an address's events. No job's key has a line break.
-func suppressionEventKey(hash *int64) pgtype.Text { return text("\n" + strconv.FormatInt(*hash, 16)) }
+func suppressionEventKey(hash *int64) pgtype.Text {
+	return text("\n" + strconv.FormatInt(*hash, 16))
+}
 
 var suppressionEventColumns = columns[suppressionEvent]{
 	{"id", "uuid", of(func(e *suppressionEvent) pgtype.UUID { return pgUUID(e.id) })},
@@ -91,8 +93,17 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 		}
 		if !e.AllTenants && !e.Guessed {
 			forTenants = append(forTenants, DetailedEvent{
-				EventDetails: EventDetails{Tenant: e.Tenant, Channel: e.Channel, Category: e.Category, Reason: e.Reason},
-				ID:           e.id, JobID: e.JobID, Topic: topic, Key: e.ID.String(), Body: []byte(e.body().String),
+				EventDetails: EventDetails{
+					Tenant:   e.Tenant,
+					Channel:  e.Channel,
+					Category: e.Category,
+					Reason:   e.Reason,
+				},
+				ID:           e.id,
+				JobID:        e.JobID,
+				Topic:        topic,
+				Key:          e.ID.String(),
+				Body:         []byte(e.body().String),
 				RecipientKey: suppressionEventKey(&e.Hash).String,
 			})
 		}

@@ -35,20 +35,24 @@ const SourceNational = "national"
 
 // Suppression is an entry of the suppression list.
 type Suppression struct {
-	ID                        uuid.UUID
-	Hash                      int64
-	Address                   string // canonical; empty if only Hash is known
-	Tenant                    string
-	AllTenants                bool
-	Channel, Category, Reason string
-	Provider, Code            string
-	JobID                     uuid.UUID
-	JobCategory               string // a complaint lists every reported category, separated by spaces
-	CreatedAt, ExpiresAt      time.Time
-	repeatedAt                time.Time
-	MayBeOptOut               bool   // it is Undeliverable, but the vendor reports opt-outs in the same way
-	Source                    string // the vendor's list, which alone can remove it again (see Removal), or FromPreference
-	spared                    []sparedUser
+	ID          uuid.UUID
+	Hash        int64
+	Address     string // canonical; empty if only Hash is known
+	Tenant      string
+	AllTenants  bool
+	Channel     string
+	Category    string
+	Reason      string
+	Provider    string
+	Code        string
+	JobID       uuid.UUID
+	JobCategory string // a complaint lists every reported category, separated by spaces
+	CreatedAt   time.Time
+	ExpiresAt   time.Time
+	repeatedAt  time.Time
+	MayBeOptOut bool   // it is Undeliverable, but the vendor reports opt-outs in the same way
+	Source      string // the vendor's list, which alone can remove it again (see Removal), or FromPreference
+	spared      []sparedUser
 
 	// These are set if the entry is derived from a user's preference.
 	Owner         uuid.UUID // the user's ref

@@ -23,10 +23,11 @@ type TenantState struct {
 
 // RateBucket is the token bucket of a tenant's send rate.
 type RateBucket struct {
-	Rate, Tokens float64
-	FilledAt     time.Time
-	RetryAt      time.Time // when the worker that was refused last will try again
-	HighUntil    time.Time // until then, tokens are kept for HIGH jobs
+	Rate      float64
+	Tokens    float64
+	FilledAt  time.Time
+	RetryAt   time.Time // when the worker that was refused last will try again
+	HighUntil time.Time // until then, tokens are kept for HIGH jobs
 }
 
 // QuotaKey identifies a quota.
@@ -137,9 +138,10 @@ type QuotaReservation struct {
 
 // QuotaChanges holds the writes of an admission.
 type QuotaChanges struct {
-	Delete, Insert []QuotaReservation
-	Promote        []Promotion
-	SentCopies     []QuotaReservation // deleted reservations whose Copies become usage on their Day
+	Delete     []QuotaReservation
+	Insert     []QuotaReservation
+	Promote    []Promotion
+	SentCopies []QuotaReservation // deleted reservations whose Copies become usage on their Day
 }
 
 // Promotion moves due jobs ahead in the queue by giving them an earlier due time.

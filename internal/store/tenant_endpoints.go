@@ -10,19 +10,23 @@ import (
 
 // TenantEndpoint is a webhook endpoint that a tenant owns.
 type TenantEndpoint struct {
-	ID, Tenant, Name string
-	URL              string
-	Target           string // changes with the URL
-	Topics           []string
-	CreatedAt        time.Time
+	ID        string
+	Tenant    string
+	Name      string
+	URL       string
+	Target    string // changes with the URL
+	Topics    []string
+	CreatedAt time.Time
 
 	// Both secrets are encrypted. PreviousSecret also signs until PreviousUntil.
 	Secret, PreviousSecret []byte
 	PreviousUntil          time.Time
 
-	Failures                            int64
-	FailingSince, DisabledAt, EnabledAt time.Time
-	Reason                              string
+	Failures     int64
+	FailingSince time.Time
+	DisabledAt   time.Time
+	EnabledAt    time.Time
+	Reason       string
 
 	ReadAt time.Time // by the database's clock
 }
@@ -30,8 +34,12 @@ type TenantEndpoint struct {
 // Health returns the endpoint as a relay tracks it, with the ID as its name.
 func (e *TenantEndpoint) Health() Endpoint {
 	return Endpoint{
-		EndpointKey: EndpointKey{Name: e.ID, Target: e.Target}, Failures: e.Failures,
-		FailingSince: e.FailingSince, DisabledAt: e.DisabledAt, EnabledAt: e.EnabledAt, Reason: e.Reason,
+		EndpointKey:  EndpointKey{Name: e.ID, Target: e.Target},
+		Failures:     e.Failures,
+		FailingSince: e.FailingSince,
+		DisabledAt:   e.DisabledAt,
+		EnabledAt:    e.EnabledAt,
+		Reason:       e.Reason,
 	}
 }
 

@@ -21,13 +21,15 @@ const DefaultLimits = ""
 // TenantLimits is a tenant's stored limits. A zero field is not set.
 type TenantLimits struct {
 	LimitOptions
-	Tenant              string
-	Rate                float64          // per second
-	Quotas              map[string]Quota // by channel; those of AllTenants are the budgets
-	Backlog, Weight     int
-	BacklogReserve      int
-	Horizon             time.Duration
-	PausedAt, UpdatedAt time.Time
+	Tenant         string
+	Rate           float64          // per second
+	Quotas         map[string]Quota // by channel; those of AllTenants are the budgets
+	Backlog        int
+	Weight         int
+	BacklogReserve int
+	Horizon        time.Duration
+	PausedAt       time.Time
+	UpdatedAt      time.Time
 	// Effective limits come from two rows. UpdatedAt is that of the newer one, and olderAt that of the other.
 	olderAt time.Time
 }
@@ -97,7 +99,9 @@ type Quota struct {
 }
 
 // Smallest returns the lower of the limits that are set, or 0.
-func (q Quota) Smallest() int64 { return min(cmp.Or(q.Daily, q.Monthly), cmp.Or(q.Monthly, q.Daily)) }
+func (q Quota) Smallest() int64 {
+	return min(cmp.Or(q.Daily, q.Monthly), cmp.Or(q.Monthly, q.Daily))
+}
 
 // Paused reports whether the tenant is paused.
 func (l *TenantLimits) Paused() bool { return !l.PausedAt.IsZero() }
@@ -334,8 +338,9 @@ select q.tenant, c.channel, count(*)
 
 // OversizedJobs counts the jobs that have more addresses than their whole quota.
 type OversizedJobs struct {
-	Tenant, Channel string
-	Jobs            int
+	Tenant  string
+	Channel string
+	Jobs    int
 }
 
 // OversizedJobs searches the next 10,000 jobs of each channel and priority. A nil tenant means all tenants.

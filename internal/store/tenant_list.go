@@ -79,8 +79,10 @@ func (s *Store) TenantBacklogs(ctx context.Context, pool *pgxpool.Pool, tenants 
 
 // MonthUsage is the number of a tenant's jobs that were sent on one channel.
 type MonthUsage struct {
-	Tenant, Channel  string
-	Today, ThisMonth int64
+	Tenant    string
+	Channel   string
+	Today     int64
+	ThisMonth int64
 }
 
 // One statement reads both tables, so it counts each job once even while the log is being moved.

@@ -27,9 +27,10 @@ func (d Day) FirstOfMonth() Day { return d - Day(d.Start().Day()-1) }
 
 // DailyUsage is the number of a tenant's jobs that were sent on one channel and day.
 type DailyUsage struct {
-	Day             Day
-	Tenant, Channel string
-	Sent            int64
+	Day     Day
+	Tenant  string
+	Channel string
+	Sent    int64
 }
 
 // UsageFilter selects the usage that sorts after After, up to and including the day Last.

@@ -48,7 +48,9 @@ func WaitlistKey(j *Claimed) uuid.UUID {
 const waitlistEndFraction = 999_983 * time.Microsecond
 
 // IsWaitlistEnd reports whether a job that waits for a category limit is on a waitlist, given its due time.
-func IsWaitlistEnd(due time.Time) bool { return time.Duration(due.Nanosecond()) == waitlistEndFraction }
+func IsWaitlistEnd(due time.Time) bool {
+	return time.Duration(due.Nanosecond()) == waitlistEndFraction
+}
 
 // nextCheckSQL is the due time of job q, or the next opening of its limit if the job is on a waitlist. It must agree with
 // IsWaitlistEnd, which spares other jobs the lookups.
@@ -115,7 +117,8 @@ func (s *Store) AddToWaitlists(ctx context.Context, pool *pgxpool.Pool, all []Wa
 // DueWaitlist is a waitlist whose check is due, with the state of the jobs ahead of it.
 type DueWaitlist struct {
 	Waitlist
-	Now, CheckAt time.Time
+	Now     time.Time
+	CheckAt time.Time
 	// FirstDue and LastDue are zero unless the job is still ahead of the waitlist; see dueAheadSQL.
 	FirstDue, LastDue time.Time
 	FirstUsedSlot     bool
@@ -247,8 +250,9 @@ delete from @category_usage u using mine where u.job_id = any(array[mine.job_id]
 // Refill is the result of a waitlist's check.
 type Refill struct {
 	*DueWaitlist
-	Jobs           int // to release; may be 0
-	Due, NextCheck time.Time
+	Jobs      int // to release; may be 0
+	Due       time.Time
+	NextCheck time.Time
 }
 
 // RefillFromWaitlists releases the oldest jobs of each waitlist and returns their number. It deletes an empty waitlist, and

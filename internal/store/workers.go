@@ -15,15 +15,16 @@ import (
 
 // WorkerRow is a worker's self-reported state.
 type WorkerRow struct {
-	ID            uuid.UUID // unique to each run
-	LockKey       int64     // see HoldLock
-	Beats         bool      // it holds no lock, and writes its row every HeartbeatInterval instead
-	Draining      bool
-	Name, Version string
-	Channels      []string
-	OpenCircuits  []OpenCircuit
-	Hooks         Hooks
-	Settings      []registration.Setting // Workers does not read them; see Processes
+	ID           uuid.UUID // unique to each run
+	LockKey      int64     // see HoldLock
+	Beats        bool      // it holds no lock, and writes its row every HeartbeatInterval instead
+	Draining     bool
+	Name         string
+	Version      string
+	Channels     []string
+	OpenCircuits []OpenCircuit
+	Hooks        Hooks
+	Settings     []registration.Setting // Workers does not read them; see Processes
 }
 
 // OpenCircuit is a channel whose circuit is open on a worker.
@@ -158,9 +159,11 @@ func (s *Store) SweepFleet(ctx context.Context, pool *pgxpool.Pool, previous tim
 // KnownWorker is a worker's row with its observed state.
 type KnownWorker struct {
 	WorkerRow
-	Alive, Connected  bool
-	StartedAt, SeenAt time.Time
-	GoneAt            time.Time // when a sweep marked it offline
+	Alive     bool
+	Connected bool
+	StartedAt time.Time
+	SeenAt    time.Time
+	GoneAt    time.Time // when a sweep marked it offline
 }
 
 // OfflineSince returns when the worker went offline, or zero if it is alive or the time is unknown.

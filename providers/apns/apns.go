@@ -212,7 +212,10 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery, t *tokens) (*ht
 		return nil, err
 	}
 	for name, value := range map[string]string{
-		"authorization": "bearer " + token, "apns-topic": c.Topic, "apns-push-type": m.kind, "apns-id": d.Key.String(),
+		"authorization":    "bearer " + token,
+		"apns-topic":       c.Topic,
+		"apns-push-type":   m.kind,
+		"apns-id":          d.Key.String(),
 		"apns-collapse-id": m.Collapse(d.Key.String()),
 	} {
 		req.Header.Set(name, value)
@@ -253,8 +256,9 @@ const (
 // tokens gives all workers the same token without coordination: the issue time is rounded and the signature is
 // deterministic.
 type tokens struct {
-	key           *ecdsa.PrivateKey
-	keyID, teamID string
+	key    *ecdsa.PrivateKey
+	keyID  string
+	teamID string
 
 	mu    sync.Mutex
 	since time.Time

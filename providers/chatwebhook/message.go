@@ -72,8 +72,10 @@ func bodyOf(service chathook.Service, text string) object {
 		return object{"content": text}
 	case service == chathook.Teams:
 		card := object{
-			"$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "type": "AdaptiveCard", "version": "1.4",
-			"body": []object{{"type": "TextBlock", "text": text, "wrap": true}},
+			"$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+			"type":    "AdaptiveCard",
+			"version": "1.4",
+			"body":    []object{{"type": "TextBlock", "text": text, "wrap": true}},
 		}
 		return object{"type": "message", "attachments": []object{{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}}}
 	}

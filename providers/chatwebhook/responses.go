@@ -31,18 +31,58 @@ var dead = vendorapi.Suppress{vendorapi.AnyCode: notifyq.SuppressionInvalid}
 
 // responses is matched in order; the first matching row applies. docs/providers/chatwebhook.md shows the same table.
 var responses = forOneWebhook(vendorapi.Responses{
-	{Status: "2xx", Codes: failed, Outcome: vendorapi.Permanent, Why: "`success` or `ok` is false", Source: "Rocket.Chat"},
-	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "Teams runs its workflow only afterwards", Source: "RFC 9110, 15.3"},
-	{Status: "404", Codes: deleted, Outcome: vendorapi.Permanent, Suppress: dead, Why: "deleted; suppresses the webhook", Source: discord + "; " + slack},
-	{Status: "410", Outcome: vendorapi.Permanent, Suppress: dead, Why: "gone or archived; suppresses the webhook", Source: "RFC 9110, 15.5.11"},
+	{
+		Status:  "2xx",
+		Codes:   failed,
+		Outcome: vendorapi.Permanent,
+		Why:     "`success` or `ok` is false",
+		Source:  "Rocket.Chat",
+	},
+	{
+		Status:  "2xx",
+		Outcome: vendorapi.Accepted,
+		Why:     "Teams runs its workflow only afterwards",
+		Source:  "RFC 9110, 15.3",
+	},
+	{
+		Status:   "404",
+		Codes:    deleted,
+		Outcome:  vendorapi.Permanent,
+		Suppress: dead,
+		Why:      "deleted; suppresses the webhook",
+		Source:   discord + "; " + slack,
+	},
+	{
+		Status:   "410",
+		Outcome:  vendorapi.Permanent,
+		Suppress: dead,
+		Why:      "gone or archived; suppresses the webhook",
+		Source:   "RFC 9110, 15.5.11",
+	},
 	{Status: "4xx", Codes: disabled, Outcome: vendorapi.Misconfigured, Why: "turned off", Source: slack},
-	{Status: "3xx, 401, 402, 403, 404, 405, 407", Outcome: vendorapi.Misconfigured, Why: "the URL is wrong or revoked", Source: "RFC 9110, 15.4, 15.5"},
+	{
+		Status:  "3xx, 401, 402, 403, 404, 405, 407",
+		Outcome: vendorapi.Misconfigured,
+		Why:     "the URL is wrong or revoked",
+		Source:  "RFC 9110, 15.4, 15.5",
+	},
 	vendorapi.NotProcessed,
 	{Status: "420, 429", Outcome: vendorapi.Throttled, Why: "too many messages", Source: "RFC 6585, 4"},
-	{Status: "400", Codes: "220001", Outcome: vendorapi.Permanent, Why: "a forum needs `thread_name` in `chatwebhook`", Source: discord},
+	{
+		Status:  "400",
+		Codes:   "220001",
+		Outcome: vendorapi.Permanent,
+		Why:     "a forum needs `thread_name` in `chatwebhook`",
+		Source:  discord,
+	},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid message", Source: "RFC 9110, 15.5"},
 	{Status: "503", Outcome: vendorapi.ServerError, Why: "unavailable", Source: "RFC 9110, 15.6.4"},
-	{Status: vendorapi.Others, Outcome: vendorapi.Ambiguous, Why: "the message may have been posted", Source: "RFC 9110, 15.6"},
+	{
+		Status:  vendorapi.Others,
+		Outcome: vendorapi.Ambiguous,
+		Why:     "the message may have been posted",
+		Source:  "RFC 9110, 15.6",
+	},
 })
 
 func forOneWebhook(table vendorapi.Responses) vendorapi.Responses {
@@ -61,10 +101,11 @@ var (
 // read recognizes only known codes and numbers, so that a response cannot write text, such as its URL, into the job.
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct {
-		ID          string
-		Code        int                   // Discord
-		Error       struct{ Code string } // Teams
-		OK, Success *bool
+		ID      string
+		Code    int                   // Discord
+		Error   struct{ Code string } // Teams
+		OK      *bool
+		Success *bool
 	}
 	_ = json.Unmarshal(body, &found) // it skips the members of other types
 	switch word := string(bytes.TrimSpace(body[:min(len(body), 64)])); {

@@ -165,10 +165,12 @@ func read(_ http.Header, body []byte) (id, code string) {
 	var found struct {
 		Name  string
 		Error struct {
-			Status, Message string
-			Details         []struct {
-				ErrorCode, Reason string
-				FieldViolations   []struct{ Field string }
+			Status  string
+			Message string
+			Details []struct {
+				ErrorCode       string
+				Reason          string
+				FieldViolations []struct{ Field string }
 			}
 		}
 	}

@@ -100,7 +100,11 @@ func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error
 
 func (a account) credentials(ctx context.Context) (*google.Credentials, error) {
 	cfg := jwt.Config{
-		Email: a.ClientEmail, PrivateKey: []byte(a.PrivateKey), PrivateKeyID: a.PrivateKeyID, Scopes: []string{scope}, TokenURL: a.TokenURI,
+		Email:        a.ClientEmail,
+		PrivateKey:   []byte(a.PrivateKey),
+		PrivateKeyID: a.PrivateKeyID,
+		Scopes:       []string{scope},
+		TokenURL:     a.TokenURI,
 	}
 	return &google.Credentials{ProjectID: a.ProjectID, TokenSource: cfg.TokenSource(ctx)}, nil
 }

@@ -56,10 +56,23 @@ func New(cfg Config) (*Provider, error) {
 		}
 	}
 	cfg = cfg.withDefaults()
-	p := &Provider{keys: keys, name: cfg.String(), url: target, header: http.Header{}, senders: cfg.Senders, rawBody: cfg.RawBody, api: &vendorapi.API{
-		Name: name, Responses: responses, Read: read, Message: vendorapi.ErrorMessage, Refused: statusError, AcceptsPages: true,
-		Transport: httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
-	}}
+	p := &Provider{
+		keys:    keys,
+		name:    cfg.String(),
+		url:     target,
+		header:  http.Header{},
+		senders: cfg.Senders,
+		rawBody: cfg.RawBody,
+		api: &vendorapi.API{
+			Name:         name,
+			Responses:    responses,
+			Read:         read,
+			Message:      vendorapi.ErrorMessage,
+			Refused:      statusError,
+			AcceptsPages: true,
+			Transport:    httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
+		},
+	}
 	for name, values := range cfg.Header {
 		for _, value := range values {
 			p.header.Add(name, value)

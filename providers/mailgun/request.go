@@ -54,8 +54,15 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 
 func fill(form *multipart.Writer, m *email.Message) error {
 	fields := map[string]string{
-		"from": emailapi.Join(m.From), "to": emailapi.Join(m.To), "cc": emailapi.Join(m.Cc...), "bcc": emailapi.Join(m.Bcc...),
-		"subject": m.Subject, "text": m.Text, "html": m.HTML, "h:Reply-To": emailapi.Join(m.ReplyTo...), "v:notifyq": m.Key,
+		"from":       emailapi.Join(m.From),
+		"to":         emailapi.Join(m.To),
+		"cc":         emailapi.Join(m.Cc...),
+		"bcc":        emailapi.Join(m.Bcc...),
+		"subject":    m.Subject,
+		"text":       m.Text,
+		"html":       m.HTML,
+		"h:Reply-To": emailapi.Join(m.ReplyTo...),
+		"v:notifyq":  m.Key,
 	}
 	if t := m.Template; t != nil { // the template supplies the body, but may lack a subject
 		fields["template"] = t.ID
@@ -80,7 +87,8 @@ func fill(form *multipart.Writer, m *email.Message) error {
 			field, name = "inline", a.ContentID // Mailgun uses the file name as the Content-ID
 		}
 		part, err := form.CreatePart(textproto.MIMEHeader{
-			"Content-Disposition": {multipart.FileContentDisposition(field, name)}, "Content-Type": {a.Type},
+			"Content-Disposition": {multipart.FileContentDisposition(field, name)},
+			"Content-Type":        {a.Type},
 		})
 		if err != nil {
 			return err

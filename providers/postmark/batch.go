@@ -23,7 +23,13 @@ func (p *Provider) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) [
 func (p *Provider) CanBatch(d notifyq.Delivery) bool { return p.client.CanBatch(d) }
 
 func (c Config) batches() emailapi.Batches {
-	return emailapi.Batches{Size: c.BatchSize, MaxSize: 500, Path: batchPath, Request: c.batchRequest, Split: splitBatch}
+	return emailapi.Batches{
+		Size:    c.BatchSize,
+		MaxSize: 500,
+		Path:    batchPath,
+		Request: c.batchRequest,
+		Split:   splitBatch,
+	}
 }
 
 func batchPath(m *email.Message) string {

@@ -18,7 +18,10 @@ import (
 const maxBodyBytes = 5 << 20
 
 var limits = emailapi.Limits{
-	Vendor: "Postmark", MaxMB: 10, ASCII: true, Other: checkBodies,
+	Vendor: "Postmark",
+	MaxMB:  10,
+	ASCII:  true,
+	Other:  checkBodies,
 	Blocked: strings.Fields(`bat bin chm com cpl crt exe hlp hta inf ins isp jse lnk mdb msc msi msp mst pcd pif reg scr sct shs
 		vba vbe vbs wsf wsh wsl`),
 }
@@ -35,7 +38,8 @@ func checkBodies(e message.Email) error {
 }
 
 type requestBody struct {
-	From, To      string
+	From          string
+	To            string
 	Cc, Bcc       string            `json:",omitempty"`
 	Subject       string            `json:",omitempty"`
 	TextBody      string            `json:",omitempty"`
@@ -61,8 +65,13 @@ type attachment struct {
 
 func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 	body := requestBody{
-		From: emailapi.Join(m.From), To: emailapi.Join(m.To), Cc: emailapi.Join(m.Cc...), Bcc: emailapi.Join(m.Bcc...),
-		ReplyTo: emailapi.Join(m.ReplyTo...), MessageStream: c.Stream, Metadata: map[string]string{"notifyq": m.Key},
+		From:          emailapi.Join(m.From),
+		To:            emailapi.Join(m.To),
+		Cc:            emailapi.Join(m.Cc...),
+		Bcc:           emailapi.Join(m.Bcc...),
+		ReplyTo:       emailapi.Join(m.ReplyTo...),
+		MessageStream: c.Stream,
+		Metadata:      map[string]string{"notifyq": m.Key},
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		body.Headers = append(body.Headers, header{name, m.Headers[name]})

@@ -36,7 +36,13 @@ func (p *Provider) CanBatch(d notifyq.Delivery) bool {
 }
 
 func (c Config) batches() emailapi.Batches {
-	return emailapi.Batches{Size: c.BatchSize, MaxSize: 100, Path: batchPath, Request: c.batchRequest, Split: splitBatch}
+	return emailapi.Batches{
+		Size:    c.BatchSize,
+		MaxSize: 100,
+		Path:    batchPath,
+		Request: c.batchRequest,
+		Split:   splitBatch,
+	}
 }
 
 func batchPath(m *email.Message) string {

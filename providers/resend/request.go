@@ -57,9 +57,16 @@ func (list oneOrMany) MarshalJSON() ([]byte, error) {
 
 func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 	body := requestBody{
-		From: emailapi.Join(m.From), To: emailapi.Addresses(m.To), Cc: emailapi.Addresses(m.Cc...), Bcc: emailapi.Addresses(m.Bcc...),
-		Subject: m.Subject, Text: m.Text, HTML: m.HTML,
-		ReplyTo: emailapi.Addresses(m.ReplyTo...), Headers: m.Headers, Tags: []tag{{"notifyq", m.Key}},
+		From:    emailapi.Join(m.From),
+		To:      emailapi.Addresses(m.To),
+		Cc:      emailapi.Addresses(m.Cc...),
+		Bcc:     emailapi.Addresses(m.Bcc...),
+		Subject: m.Subject,
+		Text:    m.Text,
+		HTML:    m.HTML,
+		ReplyTo: emailapi.Addresses(m.ReplyTo...),
+		Headers: m.Headers,
+		Tags:    []tag{{"notifyq", m.Key}},
 	}
 	m.MatchTypesToNames() // Resend accepts an email with a mismatch, but never delivers it
 	for _, a := range m.Attachments {

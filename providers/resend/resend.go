@@ -73,7 +73,11 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
-	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.request, Batches: cfg.batches()})
+	client, err := emailapi.New(api, account, emailapi.Vendor{
+		Limits:  limits,
+		Request: cfg.request,
+		Batches: cfg.batches(),
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -83,7 +83,12 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 		}
 		body.Attachments = append(body.Attachments, attachment{files.Attach(m, a), mediaType, a.Name, disposition, a.ContentID})
 	}
-	person := personalization{To: []address{m.To}, Cc: m.Cc, Bcc: m.Bcc, CustomArgs: map[string]string{"notifyq": m.Key}}
+	person := personalization{
+		To:         []address{m.To},
+		Cc:         m.Cc,
+		Bcc:        m.Bcc,
+		CustomArgs: map[string]string{"notifyq": m.Key},
+	}
 	if t := m.Template; t != nil { // the template supplies the subject and body
 		body.TemplateID, person.TemplateData = t.ID, t.Variables
 	} else {

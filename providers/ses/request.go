@@ -15,7 +15,13 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/payload"
 )
 
-var limits = emailapi.Limits{Vendor: "Amazon SES", MaxMB: 40, ASCII: true, Blocked: emailapi.Executables, Other: checkTemplated}
+var limits = emailapi.Limits{
+	Vendor:  "Amazon SES",
+	MaxMB:   40,
+	ASCII:   true,
+	Blocked: emailapi.Executables,
+	Other:   checkTemplated,
+}
 
 // checkTemplated applies the limits of API fields that only emails with a template use.
 func checkTemplated(e message.Email) error {
@@ -83,8 +89,9 @@ type requester struct {
 
 func (r requester) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
 	body := requestBody{
-		Destination: destination{emailapi.Addresses(m.To), emailapi.Addresses(m.Cc...), emailapi.Addresses(m.Bcc...)},
-		EmailTags:   []pair{{"notifyq", m.Key}}, ConfigurationSetName: r.configurationSet,
+		Destination:          destination{emailapi.Addresses(m.To), emailapi.Addresses(m.Cc...), emailapi.Addresses(m.Bcc...)},
+		EmailTags:            []pair{{"notifyq", m.Key}},
+		ConfigurationSetName: r.configurationSet,
 	}
 	var files emailapi.Files
 	if m.Template != nil {

@@ -25,36 +25,66 @@ const (
 var responses = vendorapi.Responses{
 	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: sendEmail},
 	{
-		Status: "400", Codes: "AccountSuspendedException, SendingPausedException, AccountSendingPausedException, " +
+		Status: "400",
+		Codes: "AccountSuspendedException, SendingPausedException, AccountSendingPausedException, " +
 			"ConfigurationSetSendingPausedException, MessageRejected.Suspended",
-		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
-		Why: "sending is disabled for the account or configuration set", Source: sendEmail,
+		Outcome: vendorapi.Misconfigured,
+		Scope:   notifyq.ScopeProvider,
+		Why:     "sending is disabled for the account or configuration set",
+		Source:  sendEmail,
 	},
 	{
-		Status: "400", Codes: "MailFromDomainNotVerifiedException", Outcome: vendorapi.Misconfigured,
-		Why: "the sender's domain is not verified", Source: sendEmail,
+		Status:  "400",
+		Codes:   "MailFromDomainNotVerifiedException",
+		Outcome: vendorapi.Misconfigured,
+		Why:     "the sender's domain is not verified",
+		Source:  sendEmail,
 	},
 	{
-		Status: "400", Codes: unverified, Outcome: vendorapi.Misconfigured,
-		Why: "the sender is not verified or, in the sandbox, the recipient is not", Source: sending,
+		Status:  "400",
+		Codes:   unverified,
+		Outcome: vendorapi.Misconfigured,
+		Why:     "the sender is not verified or, in the sandbox, the recipient is not",
+		Source:  sending,
 	},
 	awsapi.BadCredentials,
 	awsapi.Denied,
 	awsapi.Forbidden,
 	{
-		Status: "400, 404", Codes: noConfigurationSet, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider,
-		Why: "the configuration set does not exist", Source: sendEmail,
+		Status:  "400, 404",
+		Codes:   noConfigurationSet,
+		Outcome: vendorapi.Misconfigured,
+		Scope:   notifyq.ScopeProvider,
+		Why:     "the configuration set does not exist",
+		Source:  sendEmail,
 	},
 	{
-		Status: "404", Codes: "NotFoundException", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeMessage,
-		Why: "the template does not exist", Source: sendEmail,
+		Status:  "404",
+		Codes:   "NotFoundException",
+		Outcome: vendorapi.Misconfigured,
+		Scope:   notifyq.ScopeMessage,
+		Why:     "the template does not exist",
+		Source:  sendEmail,
 	},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
 	awsapi.TimedOut,
 	awsapi.Throttled,
-	{Status: "400", Codes: "LimitExceededException, MessageRejected.Quota", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "account limit exceeded", Source: sendEmail},
-	{Status: "429", Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "sending rate or daily quota exceeded", Source: sendEmail},
+	{
+		Status:  "400",
+		Codes:   "LimitExceededException, MessageRejected.Quota",
+		Outcome: vendorapi.Throttled,
+		Scope:   notifyq.ScopeProvider,
+		Why:     "account limit exceeded",
+		Source:  sendEmail,
+	},
+	{
+		Status:  "429",
+		Outcome: vendorapi.Throttled,
+		Scope:   notifyq.ScopeProvider,
+		Why:     "sending rate or daily quota exceeded",
+		Source:  sendEmail,
+	},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: sendEmail},
 	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: sendEmail},
 	vendorapi.NoHTTP,
@@ -69,8 +99,10 @@ var (
 // (https://smithy.io/2.0/aws/protocols/aws-restjson1-protocol.html#operation-error-serialization).
 func read(header http.Header, body []byte) (id, code string) {
 	var found struct {
-		MessageID, Message, Code string
-		Type                     string `json:"__type"`
+		MessageID string
+		Message   string
+		Code      string
+		Type      string `json:"__type"`
 	}
 	_ = json.Unmarshal(body, &found)
 	code, _, _ = strings.Cut(cmp.Or(header.Get("X-Amzn-Errortype"), found.Code, found.Type), ":")

@@ -10,8 +10,9 @@ import (
 
 // refusedCopy is a cc or bcc address that the server refused.
 type refusedCopy struct {
-	field, address string
-	reply          *ReplyError
+	field   string
+	address string
+	reply   *ReplyError
 }
 
 // receipt describes the accepted message. The warning names every refused field before quoting the first reply, so
@@ -29,7 +30,11 @@ func (m *outgoing) receipt(queueID string, refused []refusedCopy, known *history
 		}
 		m.Warn("the server refused " + strings.Join(fields, ", ") + ": " + refused[0].reply.line())
 	}
-	return notifyq.Receipt{ProviderID: cmp.Or(queueID, "<"+m.id+">"), Warning: m.Warning, Bounced: strings.Join(bounced, " ")}
+	return notifyq.Receipt{
+		ProviderID: cmp.Or(queueID, "<"+m.id+">"),
+		Warning:    m.Warning,
+		Bounced:    strings.Join(bounced, " "),
+	}
 }
 
 const redactedAddress = "[recipient]"

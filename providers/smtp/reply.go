@@ -110,6 +110,9 @@ func replyError(at stage, err error, clean func(string) string) *ReplyError {
 		lines[i] = strings.TrimSpace(strings.TrimPrefix(line, enhanced))
 	}
 	return &ReplyError{
-		Stage: string(at), Code: reply.Code, EnhancedCode: enhanced, Text: clean(strings.Join(lines, " ")),
+		Stage:        string(at),
+		Code:         reply.Code,
+		EnhancedCode: enhanced,
+		Text:         clean(strings.Join(lines, " ")),
 	}
 }

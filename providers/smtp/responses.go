@@ -67,103 +67,226 @@ const (
 // responses is matched in order; the first matching row applies. docs/providers/smtp.md shows the same table.
 var responses = []response{
 	// A sending limit that ends by itself. It is also reported in reply to AUTH, as 535.
-	{texts: []string{"account is on probation", "account will be enabled in"}, outcome: throttled, scope: notifyq.ScopeProvider, source: mailgun},
+	{
+		texts:   []string{"account is on probation", "account will be enabled in"},
+		outcome: throttled,
+		scope:   notifyq.ScopeProvider,
+		source:  mailgun,
+	},
 
 	// Account problems: quota, credit, sender or suspension.
-	{texts: []string{
-		"daily message quota exceeded", "sending paused for this account", "sending suspended for this account",
-	}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: amazonSES},
-	{texts: []string{"email address is not verified", "is not authorized to perform", "configuration set"}, outcome: misconfigured, source: amazonSES},
-	{code: "5yz", texts: []string{
-		"daily user sending", "daily smtp relay", "invalid credentials for relay",
-	}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: gmail},
-	{code: "5yz", enhanced: "x.4.5, x.7.29, x.7.30, x.7.32, x.7.40", texts: []string{"mail sending denied"}, outcome: misconfigured, source: gmail},
 	{
-		code: "5yz", enhanced: "x.1.90, x.7.57, x.7.705", texts: []string{"submission quota"},
-		outcome: misconfigured, scope: notifyq.ScopeProvider, source: microsoft,
+		texts: []string{
+			"daily message quota exceeded", "sending paused for this account", "sending suspended for this account",
+		},
+		outcome: misconfigured,
+		scope:   notifyq.ScopeProvider,
+		source:  amazonSES,
 	},
 	{
-		code: "5yz", enhanced: "x.7.60, x.7.232, x.7.233, x.7.501, x.7.502, x.7.503, x.7.509, x.7.708, x.7.750",
-		texts: []string{"daily limit for", "banned send"}, outcome: misconfigured, source: microsoft,
+		texts:   []string{"email address is not verified", "is not authorized to perform", "configuration set"},
+		outcome: misconfigured,
+		source:  amazonSES,
 	},
-	{texts: []string{"exception:submissionquotaexceeded"}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: submission},
+	{
+		code: "5yz",
+		texts: []string{
+			"daily user sending", "daily smtp relay", "invalid credentials for relay",
+		},
+		outcome: misconfigured,
+		scope:   notifyq.ScopeProvider,
+		source:  gmail,
+	},
+	{
+		code:     "5yz",
+		enhanced: "x.4.5, x.7.29, x.7.30, x.7.32, x.7.40",
+		texts:    []string{"mail sending denied"},
+		outcome:  misconfigured,
+		source:   gmail,
+	},
+	{
+		code:     "5yz",
+		enhanced: "x.1.90, x.7.57, x.7.705",
+		texts:    []string{"submission quota"},
+		outcome:  misconfigured,
+		scope:    notifyq.ScopeProvider,
+		source:   microsoft,
+	},
+	{
+		code:     "5yz",
+		enhanced: "x.7.60, x.7.232, x.7.233, x.7.501, x.7.502, x.7.503, x.7.509, x.7.708, x.7.750",
+		texts:    []string{"daily limit for", "banned send"},
+		outcome:  misconfigured,
+		source:   microsoft,
+	},
+	{
+		texts:   []string{"exception:submissionquotaexceeded"},
+		outcome: misconfigured,
+		scope:   notifyq.ScopeProvider,
+		source:  submission,
+	},
 	{texts: []string{"exception:quotaexceeded", "exception:sendasdenied"}, outcome: misconfigured, source: submission},
 	{code: "5yz", enhanced: "x.7.515", outcome: misconfigured, source: outlook},
-	{code: "5yz", enhanced: "x.2.252, x.7.51, x.7.64, x.7.68", texts: []string{
-		"relay access denied", "relay not permitted", "relaying denied", "sender address rejected", "sendasdenied",
-		"client host", "helo command rejected",
-	}, outcome: misconfigured, source: postfix + "; " + microsoft},
-	{texts: []string{
-		"maximum credits exceeded", "unauthenticated senders not allowed",
-	}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: sendGrid},
-	{texts: []string{
-		"not authorized to send from that email address", "does not match a verified sender identity",
-	}, outcome: misconfigured, source: sendGrid},
+	{
+		code:     "5yz",
+		enhanced: "x.2.252, x.7.51, x.7.64, x.7.68",
+		texts: []string{
+			"relay access denied", "relay not permitted", "relaying denied", "sender address rejected", "sendasdenied",
+			"client host", "helo command rejected",
+		},
+		outcome: misconfigured,
+		source:  postfix + "; " + microsoft,
+	},
+	{
+		texts: []string{
+			"maximum credits exceeded", "unauthenticated senders not allowed",
+		},
+		outcome: misconfigured,
+		scope:   notifyq.ScopeProvider,
+		source:  sendGrid,
+	},
+	{
+		texts: []string{
+			"not authorized to send from that email address", "does not match a verified sender identity",
+		},
+		outcome: misconfigured,
+		source:  sendGrid,
+	},
 	{texts: []string{"sender signature", "account is pending approval"}, outcome: misconfigured, source: postmark},
 	{code: "524", enhanced: "x.2.4", outcome: permanent, source: "OpenSMTPD, for an unknown virtual user"},
 	{code: "523, 524, 525, 530, 534, 535, 538", outcome: misconfigured, source: "RFC 4954, 6; " + registry},
 	{code: "432", enhanced: "x.7.12", outcome: misconfigured, scope: notifyq.ScopeProvider, source: "RFC 4954, 6"},
 	{
-		code: "5yz", enhanced: "x.1.7, x.1.8, x.7.8, x.7.9, x.7.10, x.7.11, x.7.14", outcome: misconfigured,
-		source: "RFC 3463, 3.2; " + registry,
+		code:     "5yz",
+		enhanced: "x.1.7, x.1.8, x.7.8, x.7.9, x.7.10, x.7.11, x.7.14",
+		outcome:  misconfigured,
+		source:   "RFC 3463, 3.2; " + registry,
 	},
 	{
-		code: "5yz", enhanced: "x.7.20, x.7.21, x.7.22, x.7.23, x.7.24, x.7.25, x.7.26, x.7.27", outcome: misconfigured,
-		source: "RFC 7372, 3; RFC 7505, 4.2",
+		code:     "5yz",
+		enhanced: "x.7.20, x.7.21, x.7.22, x.7.23, x.7.24, x.7.25, x.7.26, x.7.27",
+		outcome:  misconfigured,
+		source:   "RFC 7372, 3; RFC 7505, 4.2",
 	},
 
 	// Limits that servers report as 5yz. Wording that can only concern the sender comes first. Vaguer wording applies
 	// unless the reply blames the recipient or the message, as in "mailbox full, try again later".
-	{code: "5yz", texts: []string{"unusual sending activity"}, outcome: misconfigured, scope: notifyq.ScopeProvider, source: zoho},
-	{code: "5yz", enhanced: "x.7.28", texts: []string{
-		"sending limit", "send limit", "sending rate", "sender rate", "submission rate", "sending quota", "send quota", "sender quota",
-		"relay quota", "relay limit", "messaging limit", "outgoing limit", "outbound limit",
-	}, outcome: throttled, source: generic},
-	{code: "5yz", moment: afterMail, enhanced: "x.1.1, x.1.2, x.1.3, x.1.6, x.1.10, x.2.1, x.2.2, x.2.3, x.2.121, x.2.122, x.3.4", texts: []string{
-		"mailbox full", "mailbox is full", "mailbox quota", "over quota", "user unknown", "unknown user", "no such user", "does not exist",
-		"receiving mail", "receiving email", "message size", "too large", "too big",
-	}, outcome: permanent, source: "RFC 3463, 3.2 to 3.4"},
-	{code: "5yz", texts: []string{
-		"rate limit", "ratelimit", "rate-limit", "rate exceeded", "throttl", "too many messages", "too many emails", "too many mails",
-		"too many connections", "too many requests", "too much mail", "too fast", "too quickly", "per second", "per minute", "per hour",
-		"per day", "per session", "per connection", "hourly", "message limit", "try again later", "try again in",
-		"try again after", "try later", "retry later", "retry in", "retry after",
-	}, outcome: throttled, source: generic},
-	{code: "5yz", texts: []string{
-		"daily limit", "daily quota", "monthly", "insufficient credit", "not enough credit", "out of credit", "your account",
-		"your smtp account", "your plan", "is not allowed to send:", "domain is not verified", "sender verify failed",
-	}, outcome: misconfigured, source: generic},
+	{
+		code:    "5yz",
+		texts:   []string{"unusual sending activity"},
+		outcome: misconfigured,
+		scope:   notifyq.ScopeProvider,
+		source:  zoho,
+	},
+	{
+		code:     "5yz",
+		enhanced: "x.7.28",
+		texts: []string{
+			"sending limit", "send limit", "sending rate", "sender rate", "submission rate", "sending quota", "send quota", "sender quota",
+			"relay quota", "relay limit", "messaging limit", "outgoing limit", "outbound limit",
+		},
+		outcome: throttled,
+		source:  generic,
+	},
+	{
+		code:     "5yz",
+		moment:   afterMail,
+		enhanced: "x.1.1, x.1.2, x.1.3, x.1.6, x.1.10, x.2.1, x.2.2, x.2.3, x.2.121, x.2.122, x.3.4",
+		texts: []string{
+			"mailbox full", "mailbox is full", "mailbox quota", "over quota", "user unknown", "unknown user", "no such user", "does not exist",
+			"receiving mail", "receiving email", "message size", "too large", "too big",
+		},
+		outcome: permanent,
+		source:  "RFC 3463, 3.2 to 3.4",
+	},
+	{
+		code: "5yz",
+		texts: []string{
+			"rate limit", "ratelimit", "rate-limit", "rate exceeded", "throttl", "too many messages", "too many emails", "too many mails",
+			"too many connections", "too many requests", "too much mail", "too fast", "too quickly", "per second", "per minute", "per hour",
+			"per day", "per session", "per connection", "hourly", "message limit", "try again later", "try again in",
+			"try again after", "try later", "retry later", "retry in", "retry after",
+		},
+		outcome: throttled,
+		source:  generic,
+	},
+	{
+		code: "5yz",
+		texts: []string{
+			"daily limit", "daily quota", "monthly", "insufficient credit", "not enough credit", "out of credit", "your account",
+			"your smtp account", "your plan", "is not allowed to send:", "domain is not verified", "sender verify failed",
+		},
+		outcome: misconfigured,
+		source:  generic,
+	},
 	// Many servers refuse the client or the sender only in reply to RCPT.
-	{code: "5yz", texts: []string{
-		"to relay", "relay denied", "relaying disallowed", "relaying not allowed", "allowed rcpthosts", "authentication required",
-		"smtp auth", "from address", "sending domain",
-	}, outcome: misconfigured, source: generic},
+	{
+		code: "5yz",
+		texts: []string{
+			"to relay", "relay denied", "relaying disallowed", "relaying not allowed", "allowed rcpthosts", "authentication required",
+			"smtp auth", "from address", "sending domain",
+		},
+		outcome: misconfigured,
+		source:  generic,
+	},
 
 	// Rate limits and deferrals. A relay may pass on one domain's reply, so only known account limits have the provider scope.
-	{code: "4yz", texts: []string{
-		"maximum sending rate exceeded", "peak smtp relay limit", "sender thread limit exceeded",
-	}, outcome: throttled, scope: notifyq.ScopeProvider, source: amazonSES + "; " + gmail + "; " + submission},
+	{
+		code: "4yz",
+		texts: []string{
+			"maximum sending rate exceeded", "peak smtp relay limit", "sender thread limit exceeded",
+		},
+		outcome: throttled,
+		scope:   notifyq.ScopeProvider,
+		source:  amazonSES + "; " + gmail + "; " + submission,
+	},
 	{code: "4yz", enhanced: "x.7.28", texts: []string{"unusual rate"}, outcome: throttled, source: gmail},
 	{code: "432", outcome: throttled, source: submission},
 	{code: "4yz", enhanced: "x.1.0, x.1.7, x.1.8", outcome: retried, source: "RFC 3463, 3.2"}, // may concern the sender
 	{code: "4yz", enhanced: "x.1.2", outcome: retried, scope: notifyq.ScopeDestination, source: "RFC 3463, 3.2"},
 	{
-		code: "4yz", enhanced: "x.1.z, x.2.z", texts: []string{"greylist", "graylist", "receiving mail", "receiving email"},
-		outcome: retried, scope: notifyq.ScopeRecipient, source: "RFC 3463, 3.2, 3.3; RFC 6647; " + gmail,
+		code:     "4yz",
+		enhanced: "x.1.z, x.2.z",
+		texts:    []string{"greylist", "graylist", "receiving mail", "receiving email"},
+		outcome:  retried,
+		scope:    notifyq.ScopeRecipient,
+		source:   "RFC 3463, 3.2, 3.3; RFC 6647; " + gmail,
 	},
 	{code: "4yz", enhanced: "x.4.5", outcome: throttled, source: "RFC 3463, 3.5"},
-	{code: "4yz", texts: []string{
-		"too many", "too much", "too fast", "too quickly", "too frequent", "rate limit", "rate exceeded", "concurrent connections",
-		"throttl", "server busy",
-	}, outcome: throttled, source: amazonSES + "; " + microsoft + "; " + fieldManual},
+	{
+		code: "4yz",
+		texts: []string{
+			"too many", "too much", "too fast", "too quickly", "too frequent", "rate limit", "rate exceeded", "concurrent connections",
+			"throttl", "server busy",
+		},
+		outcome: throttled,
+		source:  amazonSES + "; " + microsoft + "; " + fieldManual,
+	},
 
-	{code: "4yz", texts: []string{
-		"sending limit", "send limit", "sending quota", "ratelimit", "per second", "per minute", "per hour", "per day", "is not allowed to send:",
-	}, outcome: throttled, source: generic},
+	{
+		code: "4yz",
+		texts: []string{
+			"sending limit", "send limit", "sending quota", "ratelimit", "per second", "per minute", "per hour", "per day", "is not allowed to send:",
+		},
+		outcome: throttled,
+		source:  generic,
+	},
 
 	// Defaults.
-	{code: "4yz", moment: beforeMail, outcome: unavailable, scope: notifyq.ScopeProvider, source: "RFC 5321, 3.1, 4.2.1"},
-	{code: "5yz", moment: beforeMail, outcome: misconfigured, scope: notifyq.ScopeProvider, source: "RFC 5321, 3.1, 4.2.1"},
+	{
+		code:    "4yz",
+		moment:  beforeMail,
+		outcome: unavailable,
+		scope:   notifyq.ScopeProvider,
+		source:  "RFC 5321, 3.1, 4.2.1",
+	},
+	{
+		code:    "5yz",
+		moment:  beforeMail,
+		outcome: misconfigured,
+		scope:   notifyq.ScopeProvider,
+		source:  "RFC 5321, 3.1, 4.2.1",
+	},
 	{code: "5yz", moment: toMail, outcome: misconfigured, source: "RFC 5321, 3.3"},
 	{code: "4yz", outcome: retried, source: "RFC 5321, 4.2.1"},
 	{code: "5yz", outcome: permanent, source: "RFC 5321, 4.2.1"},

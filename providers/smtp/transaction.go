@@ -192,7 +192,10 @@ func writeStuffed(w *bufio.Writer, content []byte) (err error) {
 // closes the connection, because the next command would become part of the message.
 func (s *session) earlyRefusal(writeErr error) error {
 	defer s.conn.close()
-	err := s.conn.within(cleanupTimeout, func() error { _, _, err := s.conn.client.Text.ReadResponse(2); return err })
+	err := s.conn.within(cleanupTimeout, func() error {
+		_, _, err := s.conn.client.Text.ReadResponse(2)
+		return err
+	})
 	if isRefusal(err) {
 		return err
 	}

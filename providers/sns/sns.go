@@ -143,7 +143,12 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
-	form := url.Values{"Action": {"Publish"}, "Version": {"2010-03-31"}, "PhoneNumber": {d.Recipient}, "Message": {text}}
+	form := url.Values{
+		"Action":      {"Publish"},
+		"Version":     {"2010-03-31"},
+		"PhoneNumber": {d.Recipient},
+		"Message":     {text},
+	}
 	attributes := 0
 	set := func(name, value string) {
 		attributes++

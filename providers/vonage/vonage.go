@@ -126,8 +126,11 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		return nil, err
 	}
 	form := url.Values{
-		"from": {strings.TrimPrefix(c.From, "+")}, "to": {strings.TrimPrefix(d.Recipient, "+")}, // Vonage's numbers have no plus
-		"text": {text}, "type": {"text"}, "client-ref": {d.Key.String()},
+		"from":       {strings.TrimPrefix(c.From, "+")},
+		"to":         {strings.TrimPrefix(d.Recipient, "+")}, // Vonage's numbers have no plus
+		"text":       {text},
+		"type":       {"text"},
+		"client-ref": {d.Key.String()},
 	}
 	if seconds, ok := vendorapi.TTL(d, 20*time.Second, 7*24*time.Hour); ok {
 		form.Set("ttl", strconv.Itoa(seconds*1000))

@@ -206,9 +206,10 @@ func parse(d notifyq.Delivery) (message, error) {
 }
 
 type sender struct {
-	key             *ecdsa.PrivateKey
-	public, subject string
-	guard           httpclient.Guard
+	key     *ecdsa.PrivateKey
+	public  string
+	subject string
+	guard   httpclient.Guard
 }
 
 func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
@@ -230,7 +231,9 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 	// The expiry is rounded and the signature is deterministic, so all workers send the same token.
 	token, err := es256.Token(s.key, map[string]any{"typ": "JWT", "alg": "ES256"}, map[string]any{
-		"aud": target.Scheme + "://" + strings.TrimSuffix(target.Host, ":443"), "exp": time.Now().Truncate(tokenEvery).Add(tokenLife).Unix(), "sub": s.subject,
+		"aud": target.Scheme + "://" + strings.TrimSuffix(target.Host, ":443"),
+		"exp": time.Now().Truncate(tokenEvery).Add(tokenLife).Unix(),
+		"sub": s.subject,
 	})
 	if err != nil {
 		return nil, notifyq.Misconfigured(err)
@@ -254,8 +257,11 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		req.Header.Set("Topic", topic(m.CollapseID, d))
 	}
 	for name, value := range map[string]string{
-		"Authorization": "vapid t=" + token + ", k=" + s.public, "Content-Encoding": "aes128gcm", "Content-Type": "application/octet-stream",
-		"TTL": strconv.Itoa(int(ttl.Seconds())), "User-Agent": "notifyq",
+		"Authorization":    "vapid t=" + token + ", k=" + s.public,
+		"Content-Encoding": "aes128gcm",
+		"Content-Type":     "application/octet-stream",
+		"TTL":              strconv.Itoa(int(ttl.Seconds())),
+		"User-Agent":       "notifyq",
 	} {
 		req.Header.Set(name, value)
 	}

@@ -93,11 +93,26 @@ func (l *link) rules(o *natsgo.Options) error {
 	reconnected := o.ReconnectedCB
 	disconnected := o.DisconnectedErrCB
 	failed, closed := o.ReconnectErrCB, o.ClosedCB
-	o.ConnectedCB = func(c *natsgo.Conn) { l.connected(); call(connected, c) }
-	o.ReconnectedCB = func(c *natsgo.Conn) { l.connected(); call(reconnected, c) }
-	o.DisconnectedErrCB = func(c *natsgo.Conn, err error) { l.disconnected(err); callErr(disconnected, c, err) }
-	o.ReconnectErrCB = func(c *natsgo.Conn, err error) { l.failed(err); callErr(failed, c, err) }
-	o.ClosedCB = func(c *natsgo.Conn) { l.closed(c.LastError()); call(closed, c) }
+	o.ConnectedCB = func(c *natsgo.Conn) {
+		l.connected()
+		call(connected, c)
+	}
+	o.ReconnectedCB = func(c *natsgo.Conn) {
+		l.connected()
+		call(reconnected, c)
+	}
+	o.DisconnectedErrCB = func(c *natsgo.Conn, err error) {
+		l.disconnected(err)
+		callErr(disconnected, c, err)
+	}
+	o.ReconnectErrCB = func(c *natsgo.Conn, err error) {
+		l.failed(err)
+		callErr(failed, c, err)
+	}
+	o.ClosedCB = func(c *natsgo.Conn) {
+		l.closed(c.LastError())
+		call(closed, c)
+	}
 	return nil
 }
 

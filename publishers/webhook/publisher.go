@@ -65,7 +65,11 @@ func New(cfg Config) (*Publisher, error) {
 		signatures[i] = signature.Sign(p.keys[i:i+1], "settings", time.Unix(0, 0), nil)
 	}
 	p.settings = registration.NewSlot(
-		registration.Secret(registration.Key{Name: "WEBHOOK_SECRET", Field: "webhook.Config.Secrets", Rule: registration.Overlap}, signatures...))
+		registration.Secret(registration.Key{
+			Name:  "WEBHOOK_SECRET",
+			Field: "webhook.Config.Secrets",
+			Rule:  registration.Overlap,
+		}, signatures...))
 	p.dialer = newDialer(p.cfg)
 	p.transport = newTransport(p.cfg, p.dialer)
 	return p, nil
@@ -86,8 +90,12 @@ func parseEndpoint(cfg Config) (*Publisher, error) {
 		url:  target,
 		keys: keys,
 		endpoint: notifyq.Endpoint{
-			Name: cfg.Name, Target: targetID(target), Concurrency: cfg.Concurrency,
-			MaxAttempts: cfg.MaxAttempts, DisableAfter: cfg.DisableAfter, Schedule: notifyq.ScheduleWebhooks,
+			Name:         cfg.Name,
+			Target:       targetID(target),
+			Concurrency:  cfg.Concurrency,
+			MaxAttempts:  cfg.MaxAttempts,
+			DisableAfter: cfg.DisableAfter,
+			Schedule:     notifyq.ScheduleWebhooks,
 		},
 		private: secretParts(target),
 	}

@@ -47,7 +47,11 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 	transport := newTransport(shared, newDialer(shared))
 	transport.MaxIdleConns, transport.MaxIdleConnsPerHost = maxSharedIdle, maxSharedIdle/4
 	allowed := registration.Unordered(registration.Key{Name: "TENANT_WEBHOOK_ALLOW_CIDRS", Field: "SenderConfig.AllowCIDRs"}, cfg.AllowCIDRs...)
-	return &Sender{cfg: shared, transport: transport, settings: registration.NewSlot(func() registration.Setting { return allowed })}, nil
+	return &Sender{
+		cfg:       shared,
+		transport: transport,
+		settings:  registration.NewSlot(func() registration.Setting { return allowed }),
+	}, nil
 }
 
 // Publisher implements [notifyq.WebhookSender].

@@ -106,7 +106,14 @@ func (s server) withUnknownUser(serve route.Serve) route.Serve {
 func userID(c *route.Call) string { return c.Request.PathValue("user") }
 
 func operation(id, method, path, summary, description string) huma.Operation {
-	return huma.Operation{OperationID: id, Method: method, Path: path, Summary: summary, Description: description, Tags: []string{"users"}}
+	return huma.Operation{
+		OperationID: id,
+		Method:      method,
+		Path:        path,
+		Summary:     summary,
+		Description: description,
+		Tags:        []string{"users"},
+	}
 }
 
 // each converts a list. The result is never nil, so that it is encoded as an array.
@@ -124,8 +131,14 @@ var (
 	// fieldPart matches a field's name or a map's key in a path such as Users[0].Addresses[EMAIL].
 	fieldPart = regexp.MustCompile(`\[[A-Za-z][^\]]*\]|\b[A-Z][A-Za-z]*`)
 	jsonNames = map[string]string{
-		"ID": "id", "IDs": "ids", "Key": "idempotencyKey", "Search": "query", "Lifetime": "lifetimeSeconds",
-		"Delay": "delaySeconds", "Digest": "digestSeconds", "FallbackAfter": "fallbackAfterSeconds",
+		"ID":            "id",
+		"IDs":           "ids",
+		"Key":           "idempotencyKey",
+		"Search":        "query",
+		"Lifetime":      "lifetimeSeconds",
+		"Delay":         "delaySeconds",
+		"Digest":        "digestSeconds",
+		"FallbackAfter": "fallbackAfterSeconds",
 	}
 )
 

@@ -29,7 +29,8 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 		Op: operation("set-"+whose+"-preferences", http.MethodPatch, prefix+"/preferences", "Change preferences",
 			"Stores the listed choices, all or none. Opting in never lifts a STOP, a complaint or an operator's block. "+
 				"Under /me/, turning off a category's last channel turns off the whole category."),
-		Serve: s.setPreferences, Batch: true,
+		Serve:     s.setPreferences,
+		Batch:     true,
 		Body:      route.JSON[preferenceChanges](`{"preferences": [{"category": "mention", "channel": "EMAIL", "enabled": false}]}`),
 		Successes: route.OK[preferences]("All preferences"),
 	}, {
@@ -40,7 +41,8 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 	}, {
 		Op: operation("set-"+whose+"-timing", http.MethodPatch, prefix+"/timing", "Change frequencies and quiet hours",
 			"Stores the given choices, all or none, and keeps the others. It turns no channel on or off."),
-		Serve: s.setTiming, Batch: true,
+		Serve: s.setTiming,
+		Batch: true,
 		Body: route.JSON[timingChange](`{"frequencies": [{"category": "mention", "channel": "EMAIL", "frequency": "daily"}], ` +
 			`"quietHours": {"from": "22:00", "until": "07:00"}}`),
 		Successes: route.OK[timing]("The whole timing"),
@@ -50,7 +52,11 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 		Query: []route.Parameter{
 			route.Boolean("unread", "Only unread items"),
 			route.Boolean("archived", "Only archived items, which are otherwise omitted"),
-			{Name: "limit", Doc: "Defaults to 20", Schema: &huma.Schema{Type: huma.TypeInteger, Minimum: new(1.0), Maximum: new(100.0)}},
+			{
+				Name:   "limit",
+				Doc:    "Defaults to 20",
+				Schema: &huma.Schema{Type: huma.TypeInteger, Minimum: new(1.0), Maximum: new(100.0)},
+			},
 			route.Text("cursor", "The nextCursor of the previous page"),
 			route.Text("key", "Only the item of the notice with this idempotency key. Under /me/, the server must show keys"),
 			route.Text("group", "Only the items of this group. Under /me/, the server must show keys"),
@@ -130,7 +136,13 @@ type preferenceChange struct {
 }
 
 func (p preferenceChange) preference() users.Preference {
-	return users.Preference{Category: p.Category, Channel: p.Channel, Enabled: p.Enabled, ChannelOff: p.ChannelOff, CategoryOff: p.CategoryOff}
+	return users.Preference{
+		Category:    p.Category,
+		Channel:     p.Channel,
+		Enabled:     p.Enabled,
+		ChannelOff:  p.ChannelOff,
+		CategoryOff: p.CategoryOff,
+	}
 }
 
 func (s server) getPreferences(ctx context.Context, c *route.Call) (route.Reply, error) {
@@ -240,8 +252,13 @@ func (s server) getInbox(ctx context.Context, c *route.Call) (route.Reply, error
 		return route.Reply{}, invalid("limit", "must be between 1 and 100")
 	}
 	page, err := s.of(c).Inbox(ctx, userID(c), users.InboxParams{
-		Unread: c.Query.Get("unread") == "true", Archived: c.Query.Get("archived") == "true", Limit: limit, Cursor: c.Query.Get("cursor"),
-		Key: c.Query.Get("key"), Group: c.Query.Get("group"), Category: c.Query.Get("category"),
+		Unread:   c.Query.Get("unread") == "true",
+		Archived: c.Query.Get("archived") == "true",
+		Limit:    limit,
+		Cursor:   c.Query.Get("cursor"),
+		Key:      c.Query.Get("key"),
+		Group:    c.Query.Get("group"),
+		Category: c.Query.Get("category"),
 	})
 	items := each(page.Items, func(item users.Item) inboxItem { return inboxItem{Item: item, Data: json.RawMessage(item.Data)} })
 	return route.Reply{Body: inboxPage{InboxPage: page, Items: items}}, ownKeyName(err)

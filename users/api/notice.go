@@ -23,16 +23,23 @@ func (s server) noticeRoutes() []route.Route {
 		Op: operation("notify-users", http.MethodPost, "/notices", "Notify up to 1,000 users",
 			"Stores a job for each user, channel and device of the category, and their inbox items, all or none. Each user gets an "+
 				"idempotency key once, so it is safe to retry after any failure."),
-		Scope: auth.ScopeSchedule, Serve: s.notify, Batch: true, Warns: true,
+		Scope:     auth.ScopeSchedule,
+		Serve:     s.notify,
+		Batch:     true,
+		Warns:     true,
 		Body:      route.JSON[notice](`{"idempotencyKey": "comment-17", "category": "mention", "to": ["u1"], "data": {"issue": "Login fails"}}`),
-		Successes: route.OK[noticeResult]("The new jobs, and the users who got none"), Problems: []int{http.StatusConflict},
+		Successes: route.OK[noticeResult]("The new jobs, and the users who got none"),
+		Problems:  []int{http.StatusConflict},
 	}, {
 		Op: operation("retract-notices", http.MethodPost, "/notices/retract", "Retract a notice or a group's notices",
 			"Removes the inbox items, cancels the jobs and takes them out of unsent digests. Later requests with their idempotency keys "+
 				"store nothing. Give either idempotencyKey or group. If nothing is found, the response has a warning."),
-		Scope: auth.ScopeSchedule, Serve: s.retract, Slow: true,
+		Scope:     auth.ScopeSchedule,
+		Serve:     s.retract,
+		Slow:      true,
 		Body:      route.JSON[retraction](`{"idempotencyKey": "comment-17"}`),
-		Successes: route.OK[retracted]("What was retracted"), Problems: []int{http.StatusConflict},
+		Successes: route.OK[retracted]("What was retracted"),
+		Problems:  []int{http.StatusConflict},
 	}}
 }
 
@@ -42,23 +49,31 @@ func (s server) categoryRoutes() []route.Route {
 	return []route.Route{{
 		Op: operation("set-category", http.MethodPut, path, "Declare or replace a category",
 			"A category lists the channels of its notices, for all tenants. Waiting jobs keep their channels and times."),
-		Scope: auth.ScopeOperate, AllTenants: true, Serve: s.setCategory,
+		Scope:      auth.ScopeOperate,
+		AllTenants: true,
+		Serve:      s.setCategory,
 		Body: route.JSON[category](`{"title": "Mentions", "via": [{"channel": "INBOX"}, {"channel": "EMAIL", "delaySeconds": 600, "unlessRead": true, ` +
 			`"offerDigestAt": "08:00", "offerQuietHours": true}]}`),
 		Successes: route.OK[storedCategory]("The category"),
 	}, {
-		Op:    operation("get-category", http.MethodGet, path, "Get a category", ""),
-		Scope: auth.ScopeOperate, Serve: s.getCategory,
-		Successes: route.OK[storedCategory]("The category"), Problems: missing,
+		Op:        operation("get-category", http.MethodGet, path, "Get a category", ""),
+		Scope:     auth.ScopeOperate,
+		Serve:     s.getCategory,
+		Successes: route.OK[storedCategory]("The category"),
+		Problems:  missing,
 	}, {
-		Op:    operation("list-categories", http.MethodGet, "/categories", "List categories", ""),
-		Scope: auth.ScopeOperate, Serve: s.listCategories,
+		Op:        operation("list-categories", http.MethodGet, "/categories", "List categories", ""),
+		Scope:     auth.ScopeOperate,
+		Serve:     s.listCategories,
 		Successes: route.OK[categories]("All categories, by name"),
 	}, {
 		Op: operation("delete-category", http.MethodDelete, path, "Delete a category",
 			"Removes it from the preference page, and refuses new notices. Waiting jobs, inbox items and users' choices stay."),
-		Scope: auth.ScopeOperate, AllTenants: true, Serve: s.deleteCategory,
-		Successes: route.OK[storedCategory]("The deleted category"), Problems: missing,
+		Scope:      auth.ScopeOperate,
+		AllTenants: true,
+		Serve:      s.deleteCategory,
+		Successes:  route.OK[storedCategory]("The deleted category"),
+		Problems:   missing,
 	}}
 }
 
@@ -92,7 +107,10 @@ type noticeResult struct {
 }
 
 var priorities = map[string]notifyq.Priority{
-	"": notifyq.PriorityNormal, "LOW": notifyq.PriorityLow, "NORMAL": notifyq.PriorityNormal, "HIGH": notifyq.PriorityHigh,
+	"":       notifyq.PriorityNormal,
+	"LOW":    notifyq.PriorityLow,
+	"NORMAL": notifyq.PriorityNormal,
+	"HIGH":   notifyq.PriorityHigh,
 }
 
 func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) {
@@ -101,12 +119,26 @@ func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) 
 		return route.Reply{}, err
 	}
 	done, err := s.of(c).Notify(ctx, users.Notice{
-		Key: n.IdempotencyKey, Category: n.Category, To: n.To, Template: n.Template, Data: n.Data, Extra: n.Extra, DigestKey: n.DigestKey,
-		SendAt: n.SendAt.Time, ExpiresAt: n.ExpiresAt.Time, Local: n.Local, Priority: priorities[n.Priority],
-		Group: n.Group, Replace: n.Replace, Sensitive: n.Sensitive, Channels: n.Channels,
+		Key:       n.IdempotencyKey,
+		Category:  n.Category,
+		To:        n.To,
+		Template:  n.Template,
+		Data:      n.Data,
+		Extra:     n.Extra,
+		DigestKey: n.DigestKey,
+		SendAt:    n.SendAt.Time,
+		ExpiresAt: n.ExpiresAt.Time,
+		Local:     n.Local,
+		Priority:  priorities[n.Priority],
+		Group:     n.Group,
+		Replace:   n.Replace,
+		Sensitive: n.Sensitive,
+		Channels:  n.Channels,
 	})
 	result := noticeResult{
-		Jobs: each(done.Jobs, uuid.UUID.String), Replayed: append([]string{}, done.Replayed...), Unreached: append([]string{}, done.Unreached...),
+		Jobs:      each(done.Jobs, uuid.UUID.String),
+		Replayed:  append([]string{}, done.Replayed...),
+		Unreached: append([]string{}, done.Unreached...),
 	}
 	switch result.Retracted = done.Retracted; {
 	case done.Retracted:
@@ -186,13 +218,24 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (route.Reply, er
 	if body.Name != "" && body.Name != name {
 		return route.Reply{}, invalid("name", "must be omitted or match the request's name")
 	}
-	cat := users.Category{Title: body.Title, Description: body.Description, Via: each(body.Via, func(v via) users.Via {
-		return users.Via{
-			Channel: v.Channel, Fallback: v.Fallback, FallbackAfter: v.FallbackAfterSeconds.Duration(),
-			Delay: v.DelaySeconds.Duration(), Digest: v.DigestSeconds.Duration(), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
-			Expire: v.Expire, OfferDigestAt: v.OfferDigestAt, OfferQuietHours: v.OfferQuietHours,
-		}
-	})}
+	cat := users.Category{
+		Title:       body.Title,
+		Description: body.Description,
+		Via: each(body.Via, func(v via) users.Via {
+			return users.Via{
+				Channel:         v.Channel,
+				Fallback:        v.Fallback,
+				FallbackAfter:   v.FallbackAfterSeconds.Duration(),
+				Delay:           v.DelaySeconds.Duration(),
+				Digest:          v.DigestSeconds.Duration(),
+				OptIn:           v.OptIn,
+				UnlessRead:      v.UnlessRead,
+				Expire:          v.Expire,
+				OfferDigestAt:   v.OfferDigestAt,
+				OfferQuietHours: v.OfferQuietHours,
+			}
+		}),
+	}
 	return route.Reply{Body: encodeCategory(name, cat)}, s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat)
 }
 
@@ -221,11 +264,23 @@ func (s server) listCategories(ctx context.Context, _ *route.Call) (route.Reply,
 }
 
 func encodeCategory(name string, cat users.Category) storedCategory {
-	return storedCategory{Name: name, Title: wire.Text(cat.Title), Description: cat.Description, Via: each(cat.Via, func(v users.Via) via {
-		return via{
-			Channel: v.Channel, Fallback: v.Fallback, FallbackAfterSeconds: route.InSeconds(v.FallbackAfter),
-			DelaySeconds: route.InSeconds(v.Delay), DigestSeconds: route.InSeconds(v.Digest), OptIn: v.OptIn, UnlessRead: v.UnlessRead,
-			Expire: v.Expire, OfferDigestAt: v.OfferDigestAt, OfferQuietHours: v.OfferQuietHours,
-		}
-	})}
+	return storedCategory{
+		Name:        name,
+		Title:       wire.Text(cat.Title),
+		Description: cat.Description,
+		Via: each(cat.Via, func(v users.Via) via {
+			return via{
+				Channel:              v.Channel,
+				Fallback:             v.Fallback,
+				FallbackAfterSeconds: route.InSeconds(v.FallbackAfter),
+				DelaySeconds:         route.InSeconds(v.Delay),
+				DigestSeconds:        route.InSeconds(v.Digest),
+				OptIn:                v.OptIn,
+				UnlessRead:           v.UnlessRead,
+				Expire:               v.Expire,
+				OfferDigestAt:        v.OfferDigestAt,
+				OfferQuietHours:      v.OfferQuietHours,
+			}
+		}),
+	}
 }

@@ -24,25 +24,38 @@ func (s server) profileRoutes() []route.Route {
 		}
 	}
 	return []route.Route{{
-		Op:    operation("list-users", http.MethodGet, "/users", "List users", everyTenant),
-		Scope: auth.ScopeUsers, Also: read, Serve: s.listUsers, Query: paging("Defaults to 50", 1000),
+		Op:        operation("list-users", http.MethodGet, "/users", "List users", everyTenant),
+		Scope:     auth.ScopeUsers,
+		Also:      read,
+		Serve:     s.listUsers,
+		Query:     paging("Defaults to 50", 1000),
 		Successes: route.OK[users.UserPage]("A page of users"),
 	}, {
-		Op:    operation("search-users", http.MethodPost, "/users/search", "Find users by ID or address", everyTenant),
-		Scope: auth.ScopeUsers, Also: read, Serve: s.searchUsers,
+		Op:        operation("search-users", http.MethodPost, "/users/search", "Find users by ID or address", everyTenant),
+		Scope:     auth.ScopeUsers,
+		Also:      read,
+		Serve:     s.searchUsers,
 		Body:      route.JSON[userSearch](`{"query": "ann@example.com"}`),
 		Successes: route.OK[users.UserPage]("A page of users"),
 	}, {
 		Op: operation("explain-user", http.MethodGet, userPath+"/explain", "Explain what a user has received",
 			"Returns the contacts, preferences, blocks and recent notices, with each channel's outcome or why it was skipped."),
-		Scope: auth.ScopeUsers, Also: read, Serve: s.explainUser, Query: paging("The number of notices. Defaults to 10", 50),
-		Successes: route.OK[users.Profile]("The user's profile"), Problems: missing,
+		Scope:     auth.ScopeUsers,
+		Also:      read,
+		Serve:     s.explainUser,
+		Query:     paging("The number of notices. Defaults to 10", 50),
+		Successes: route.OK[users.Profile]("The user's profile"),
+		Problems:  missing,
 	}, {
 		Op: operation("export-user", http.MethodPost, userPath+"/export", "Export everything about a user",
 			"The access is recorded in the audit log. If the export fails midway, the response is aborted."),
-		Scope: auth.ScopeUsers, Also: []auth.Scope{auth.ScopeRead, auth.ScopeReveal}, Transfer: true, Serve: s.exportUser,
+		Scope:     auth.ScopeUsers,
+		Also:      []auth.Scope{auth.ScopeRead, auth.ScopeReveal},
+		Transfer:  true,
+		Serve:     s.exportUser,
 		Body:      route.JSON[exportUser](`{"reason": "Ticket 1234"}`),
-		Successes: route.OK[userExport]("The user's data"), Problems: missing,
+		Successes: route.OK[userExport]("The user's data"),
+		Problems:  missing,
 	}}
 }
 

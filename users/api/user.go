@@ -25,38 +25,55 @@ func (s server) userRoutes() []route.Route {
 	return []route.Route{{
 		Op: operation("put-user", http.MethodPut, userPath, "Create or replace a user",
 			"Waiting jobs follow a changed address. An address that is left out is removed. Devices and preferences are kept."),
-		Scope: auth.ScopeUsers, Warns: true, Serve: s.putUser,
+		Scope:     auth.ScopeUsers,
+		Warns:     true,
+		Serve:     s.putUser,
 		Body:      route.JSON[user]("{" + userMembers + "}"),
-		Successes: route.OK[storedUser]("The user"), Problems: missingOrPurging,
+		Successes: route.OK[storedUser]("The user"),
+		Problems:  missingOrPurging,
 	}, {
-		Op:    operation("get-user", http.MethodGet, userPath, "Get a user", ""),
-		Scope: auth.ScopeUsers, Serve: s.getUser,
-		Successes: route.OK[storedUser]("The user"), Problems: missing,
+		Op:        operation("get-user", http.MethodGet, userPath, "Get a user", ""),
+		Scope:     auth.ScopeUsers,
+		Serve:     s.getUser,
+		Successes: route.OK[storedUser]("The user"),
+		Problems:  missing,
 	}, {
 		Op: operation("put-users", http.MethodPost, "/users/batch", "Create or replace up to 1,000 users",
 			"Stores all of them or none. A refusal names every invalid user."),
-		Scope: auth.ScopeUsers, Warns: true, Serve: s.putUsers, Batch: true,
+		Scope:     auth.ScopeUsers,
+		Warns:     true,
+		Serve:     s.putUsers,
+		Batch:     true,
 		Body:      route.JSON[userBatch](`{"users": [{"id": "u1", ` + userMembers + `}]}`),
-		Successes: route.OK[storedUsers]("The number of users"), Problems: []int{http.StatusConflict},
+		Successes: route.OK[storedUsers]("The number of users"),
+		Problems:  []int{http.StatusConflict},
 	}, {
 		Op: operation("add-device", http.MethodPost, userPath+"/devices", "Register a device",
 			"Repeat the request whenever the app starts. A token that belonged to another user moves to this one."),
-		Scope: auth.ScopeUsers, Warns: true, Serve: s.changeDevice((*users.Client).AddDevice),
+		Scope:     auth.ScopeUsers,
+		Warns:     true,
+		Serve:     s.changeDevice((*users.Client).AddDevice),
 		Body:      route.JSON[device](tokenMember),
-		Successes: route.OK[devices]("The user's devices"), Problems: missingOrPurging,
+		Successes: route.OK[devices]("The user's devices"),
+		Problems:  missingOrPurging,
 	}, {
-		Op:    operation("list-devices", http.MethodGet, userPath+"/devices", "List a user's devices", ""),
-		Scope: auth.ScopeUsers, Serve: s.listDevices,
-		Successes: route.OK[devices]("The user's devices"), Problems: missing,
+		Op:        operation("list-devices", http.MethodGet, userPath+"/devices", "List a user's devices", ""),
+		Scope:     auth.ScopeUsers,
+		Serve:     s.listDevices,
+		Successes: route.OK[devices]("The user's devices"),
+		Problems:  missing,
 	}, {
-		Op:    operation("remove-device", http.MethodPost, userPath+"/devices/remove", "Remove a device", "The token is in the body, to keep it out of URLs."),
-		Scope: auth.ScopeUsers, Serve: s.changeDevice((*users.Client).RemoveDevice),
+		Op:        operation("remove-device", http.MethodPost, userPath+"/devices/remove", "Remove a device", "The token is in the body, to keep it out of URLs."),
+		Scope:     auth.ScopeUsers,
+		Serve:     s.changeDevice((*users.Client).RemoveDevice),
 		Body:      route.JSON[device](tokenMember),
-		Successes: route.OK[devices]("The remaining devices"), Problems: missingOrPurging,
+		Successes: route.OK[devices]("The remaining devices"),
+		Problems:  missingOrPurging,
 	}, {
 		Op: operation("erase-user", http.MethodPost, userPath+"/erase", "Erase a user",
 			"Cancels the user's jobs, removes their personal data, and revokes their tokens and links. Repeat the request until inFlight is 0."),
-		Scope: auth.ScopeOperate, Serve: s.erase,
+		Scope:     auth.ScopeOperate,
+		Serve:     s.erase,
 		Body:      route.OptionalJSON[eraseUser](`{"reason": "Ticket 1234"}`),
 		Successes: route.OK[erasedUser]("The number of jobs"),
 	}}
@@ -75,7 +92,11 @@ type user struct {
 
 func (u user) user() users.User {
 	return users.User{
-		ID: u.ID, Name: u.Name, Locale: u.Locale, TimeZone: u.TimeZone, Addresses: u.Addresses,
+		ID:          u.ID,
+		Name:        u.Name,
+		Locale:      u.Locale,
+		TimeZone:    u.TimeZone,
+		Addresses:   u.Addresses,
 		Preferences: each(u.Preferences, preferenceChange.preference),
 	}
 }
@@ -109,7 +130,13 @@ func (s server) getUser(ctx context.Context, c *route.Call) (route.Reply, error)
 	if u.Addresses == nil {
 		u.Addresses = map[notifyq.Channel]string{}
 	}
-	return route.Reply{Body: storedUser{ID: u.ID, Name: wire.Text(u.Name), Locale: wire.Text(u.Locale), TimeZone: wire.Text(u.TimeZone), Addresses: u.Addresses}}, err
+	return route.Reply{Body: storedUser{
+		ID:        u.ID,
+		Name:      wire.Text(u.Name),
+		Locale:    wire.Text(u.Locale),
+		TimeZone:  wire.Text(u.TimeZone),
+		Addresses: u.Addresses,
+	}}, err
 }
 
 type userBatch struct {
@@ -199,7 +226,14 @@ func (s server) erase(ctx context.Context, c *route.Call) (route.Reply, error) {
 		return route.Reply{}, err
 	}
 	done, err := s.of(c).Erase(ctx, userID(c), c.Operation(body.Reason))
-	result := erasedUser{Erased: wire.Erased{Erased: done.Erased, Cancelled: done.Cancelled, InFlight: done.InFlight}, Warning: done.Warning}
+	result := erasedUser{
+		Erased: wire.Erased{
+			Erased:    done.Erased,
+			Cancelled: done.Cancelled,
+			InFlight:  done.InFlight,
+		},
+		Warning: done.Warning,
+	}
 	if unknown && done.Erased+done.InFlight == 0 {
 		result.Warning = "The user is unknown in this tenant, or was already erased."
 	}

@@ -25,7 +25,8 @@ const keysTimeout = 30 * time.Second
 
 // keyArgs holds the arguments of a keys subcommand.
 type keyArgs struct {
-	name, tenant   string
+	name           string
+	tenant         string
 	scopes         []string
 	expires, grace time.Duration // 0 means no expiry and no grace period, respectively
 	json           bool
@@ -42,29 +43,43 @@ type keyCommand struct {
 }
 
 var keyCommands = map[string]keyCommand{
-	"create": {help: createHelp, required: []string{"tenant", "scopes"}, run: (*keyTool).create, flags: func(f *flag.FlagSet, a *keyArgs) {
-		f.Func("tenant", "", func(text string) error {
-			a.tenant = text
-			return auth.CheckTenant(text)
-		})
-		f.Func("scopes", "", func(text string) (err error) {
-			a.scopes, err = auth.ParseScopes(text)
-			return err
-		})
-		f.Func("expires", "", lasting(&a.expires, "1m", "3650d"))
-	}},
-	"list": {help: listHelp, unnamed: true, run: (*keyTool).list, flags: func(f *flag.FlagSet, a *keyArgs) {
-		f.Func("o", "", func(text string) error {
-			if a.json = text == "json"; !a.json {
-				return errors.New("must be json")
-			}
-			return nil
-		})
-	}},
-	"rotate": {help: rotateHelp, run: (*keyTool).rotate, flags: func(f *flag.FlagSet, a *keyArgs) {
-		a.grace = day
-		f.Func("grace", "", lasting(&a.grace, "0", "90d"))
-	}},
+	"create": {
+		help:     createHelp,
+		required: []string{"tenant", "scopes"},
+		run:      (*keyTool).create,
+		flags: func(f *flag.FlagSet, a *keyArgs) {
+			f.Func("tenant", "", func(text string) error {
+				a.tenant = text
+				return auth.CheckTenant(text)
+			})
+			f.Func("scopes", "", func(text string) (err error) {
+				a.scopes, err = auth.ParseScopes(text)
+				return err
+			})
+			f.Func("expires", "", lasting(&a.expires, "1m", "3650d"))
+		},
+	},
+	"list": {
+		help:    listHelp,
+		unnamed: true,
+		run:     (*keyTool).list,
+		flags: func(f *flag.FlagSet, a *keyArgs) {
+			f.Func("o", "", func(text string) error {
+				if a.json = text == "json"; !a.json {
+					return errors.New("must be json")
+				}
+				return nil
+			})
+		},
+	},
+	"rotate": {
+		help: rotateHelp,
+		run:  (*keyTool).rotate,
+		flags: func(f *flag.FlagSet, a *keyArgs) {
+			a.grace = day
+			f.Func("grace", "", lasting(&a.grace, "0", "90d"))
+		},
+	},
 	"grant":  {help: grantHelp, ofRole: true, run: (*keyTool).grant, flags: func(*flag.FlagSet, *keyArgs) {}},
 	"revoke": {help: revokeHelp, run: (*keyTool).revoke, flags: func(*flag.FlagSet, *keyArgs) {}},
 }

@@ -147,7 +147,11 @@ func (p Process) run(ctx context.Context, dev bool) int {
 	p.warnIgnored(ctx, log, s)
 	p.warnUnchecked(ctx, log, s)
 	node, err := NewNode(ctx, NodeConfig{
-		Name: p.name(), Settings: s, Logger: log, API: p.Role == settings.RoleAPI, Worker: p.Role == settings.RoleWorker,
+		Name:     p.name(),
+		Settings: s,
+		Logger:   log,
+		API:      p.Role == settings.RoleAPI,
+		Worker:   p.Role == settings.RoleWorker,
 	})
 	if err != nil {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)

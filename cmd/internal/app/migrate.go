@@ -43,7 +43,9 @@ func (p Process) migrate(ctx context.Context, what string) int {
 	}
 	defer closePools(pool)
 	opts := migrate.Options{
-		Schema: s.DatabaseSchema, GrantTo: s.DatabaseGrantTo, Logger: slog.New(slog.NewTextHandler(p.Stderr, nil)),
+		Schema:  s.DatabaseSchema,
+		GrantTo: s.DatabaseGrantTo,
+		Logger:  slog.New(slog.NewTextHandler(p.Stderr, nil)),
 	}
 	if what == "up" {
 		err = migrateUp(ctx, pool, opts, p.Stdout)

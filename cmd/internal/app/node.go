@@ -96,10 +96,18 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 		return err
 	}
 	n.client, err = notifyq.NewClient(n.pool, n.withChecks(notifyq.ClientConfig{
-		Reads:  replica,
-		Schema: s.DatabaseSchema, Logger: n.log, MaxAttempts: s.MaxRetries + 1, OnAmbiguous: s.AmbiguousPolicy,
-		Channels: s.Channels, PayloadLimits: s.PayloadLimits(), ReportEvents: s.ReportEvents, RestoreEvents: s.RestoreEvents,
-		TraceContext: traceContext, RecipientKey: recipientKey(s), TenantWebhooks: webhooks,
+		Reads:          replica,
+		Schema:         s.DatabaseSchema,
+		Logger:         n.log,
+		MaxAttempts:    s.MaxRetries + 1,
+		OnAmbiguous:    s.AmbiguousPolicy,
+		Channels:       s.Channels,
+		PayloadLimits:  s.PayloadLimits(),
+		ReportEvents:   s.ReportEvents,
+		RestoreEvents:  s.RestoreEvents,
+		TraceContext:   traceContext,
+		RecipientKey:   recipientKey(s),
+		TenantWebhooks: webhooks,
 	}))
 	if err != nil {
 		return err
@@ -112,7 +120,10 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 		return err
 	}
 	checks := health.Config{
-		Database: database, Schema: s.DatabaseSchema, Logger: n.log, MigrateCommand: n.cfg.Name + " migrate up",
+		Database:       database,
+		Schema:         s.DatabaseSchema,
+		Logger:         n.log,
+		MigrateCommand: n.cfg.Name + " migrate up",
 	}
 	if replica != nil {
 		if checks.Replica, err = n.probed(ctx, replica); err != nil {
@@ -196,11 +207,24 @@ func (n *Node) routes() (http.Handler, error) {
 	}
 	cfg := standalone.Config{
 		Config: httpapi.Config{
-			Client: n.client, Channels: s.Channels, RequireReason: s.APIRequireReason, Logger: n.log,
-			MaxMemoryBytes: int64(s.APIMemoryMB) << 20, MaxRequests: s.APIMaxConnections / 4 * 3, PoolSize: s.DatabasePoolMax,
+			Client:         n.client,
+			Channels:       s.Channels,
+			RequireReason:  s.APIRequireReason,
+			Logger:         n.log,
+			MaxMemoryBytes: int64(s.APIMemoryMB) << 20,
+			MaxRequests:    s.APIMaxConnections / 4 * 3,
+			PoolSize:       s.DatabasePoolMax,
 		},
-		Keys: s.APIKeys, Stored: n.keys, Public: auth.RequireKeys(s.Host, nil) != nil, SenderName: s.SenderName,
-		Docs: s.Docs, Console: n.consoleSessions(), Health: n.health, Reports: webhooks, Users: n.users, Templates: n.templates,
+		Keys:       s.APIKeys,
+		Stored:     n.keys,
+		Public:     auth.RequireKeys(s.Host, nil) != nil,
+		SenderName: s.SenderName,
+		Docs:       s.Docs,
+		Console:    n.consoleSessions(),
+		Health:     n.health,
+		Reports:    webhooks,
+		Users:      n.users,
+		Templates:  n.templates,
 	}
 	if s.MetricsPort == nil {
 		cfg.Metrics = n.metrics
@@ -338,7 +362,10 @@ func (n *Node) work(ctx context.Context) error {
 // serve handles HTTP requests until ctx is cancelled.
 func (n *Node) serve(ctx context.Context, ln net.Listener) error {
 	cfg := httpserver.Config{
-		Listener: ln, Logger: n.log, Grace: httpserver.DefaultGrace, MaxConnections: n.cfg.Settings.APIMaxConnections,
+		Listener:       ln,
+		Logger:         n.log,
+		Grace:          httpserver.DefaultGrace,
+		MaxConnections: n.cfg.Settings.APIMaxConnections,
 	}
 	if !n.cfg.API {
 		cfg.Grace = probeGrace

@@ -23,8 +23,13 @@ func (n *Node) newUsers() (*users.Client, error) {
 		return nil, nil
 	}
 	return users.New(n.pool, n.client, users.Config{
-		URL: s.PublicURL, Origins: s.UsersOrigins, ShowKeys: s.UsersShowKeys, Templates: n.templates, Retention: time.Duration(s.UsersRetentionDays) * day,
-		SenderName: s.SenderName, TokenKeys: s.UsersTokenKeys,
+		URL:        s.PublicURL,
+		Origins:    s.UsersOrigins,
+		ShowKeys:   s.UsersShowKeys,
+		Templates:  n.templates,
+		Retention:  time.Duration(s.UsersRetentionDays) * day,
+		SenderName: s.SenderName,
+		TokenKeys:  s.UsersTokenKeys,
 	})
 }
 

@@ -22,7 +22,10 @@ type receiver struct {
 
 func newReceiver(s settings.Settings, pool *pgxpool.Pool, log *slog.Logger) (http.Handler, error) {
 	made, err := demo.NewReceiver(pool, demo.ReceiverConfig{
-		Schema: s.DatabaseSchema, Secrets: s.WebhookSecrets, Logger: log, Refuse: refuseEvent,
+		Schema:  s.DatabaseSchema,
+		Secrets: s.WebhookSecrets,
+		Logger:  log,
+		Refuse:  refuseEvent,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("DEMO: %w", err)

@@ -107,7 +107,11 @@ func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given
 	if err := checks.Validate(notifyq.Notification{Channel: channel, Recipient: recipient, Payload: payload}); err != nil {
 		return d, err
 	}
-	allowed := allowlist.Check{Lists: map[string]allowlist.List{}, Mailbox: address.SingleMailbox, WithoutTrunk: address.WithoutTrunk}
+	allowed := allowlist.Check{
+		Lists:        map[string]allowlist.List{},
+		Mailbox:      address.SingleMailbox,
+		WithoutTrunk: address.WithoutTrunk,
+	}
 	for name, entries := range s.AllowedRecipients {
 		if allowed.Lists[name], err = allowlist.Parse(entries, allowed.Mailbox); err != nil {
 			return d, err
@@ -117,8 +121,13 @@ func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given
 		return d, errors.New(why)
 	}
 	return notifyq.Delivery{
-		Key: uuid.New(), Attempt: 1, FirstAttemptAt: time.Now(), Priority: notifyq.PriorityNormal,
-		Channel: channel, Recipient: recipient, Payload: payload,
+		Key:            uuid.New(),
+		Attempt:        1,
+		FirstAttemptAt: time.Now(),
+		Priority:       notifyq.PriorityNormal,
+		Channel:        channel,
+		Recipient:      recipient,
+		Payload:        payload,
 	}, nil
 }
 

@@ -21,13 +21,20 @@ func tenantWebhooks(s settings.Settings) (*notifyq.TenantWebhooks, error) {
 	relay := webhookRelay(s)
 	relay.MaxAttempts = s.WebhookMaxAttempts
 	return &notifyq.TenantWebhooks{
-		EncryptionKeys: s.EncryptionKeys, Sender: sender, Relay: relay, Retention: time.Duration(s.TenantWebhookRetentionDays) * day,
+		EncryptionKeys: s.EncryptionKeys,
+		Sender:         sender,
+		Relay:          relay,
+		Retention:      time.Duration(s.TenantWebhookRetentionDays) * day,
 	}, nil
 }
 
 // webhookRelay returns the configuration that the operator's and the tenants' relays share.
 func webhookRelay(s settings.Settings) notifyq.RelayConfig {
-	cfg := notifyq.RelayConfig{PollInterval: s.WebhookPollInterval, Timeout: s.WebhookTimeout + relayMargin, EventDetails: s.WebhookEventDetails}
+	cfg := notifyq.RelayConfig{
+		PollInterval: s.WebhookPollInterval,
+		Timeout:      s.WebhookTimeout + relayMargin,
+		EventDetails: s.WebhookEventDetails,
+	}
 	if s.WebhooksUseJobBackoff() {
 		cfg.Retry = workerConfig(s).Retry
 	}

@@ -89,30 +89,47 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 
 func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 	cfg := notifyq.WorkerConfig{
-		Schema: s.DatabaseSchema, DatabaseHints: s.DatabaseHints, Concurrency: s.WorkerConcurrency, BatchSize: s.WorkerBatchSize,
-		PayloadMemoryBytes: s.WorkerPayloadMemoryMB << 20,
-		PollInterval:       s.WorkerPollInterval, Lease: s.VisibilityTimeout, RecoveryInterval: s.RecoveryInterval,
-		ShutdownTimeout: s.WorkerShutdownTimeout, LowPriorityShare: s.LowPriorityShare, RequestEvents: s.RequestEvents,
-		MaxUnansweredCalls: s.MaxUnansweredCalls, ReportWait: s.ReportWait, DisableHighPrioritySlot: s.DisableHighPrioritySlot, AutoSuppress: s.AutoSuppress,
-		Retry:           notifyq.RetryPolicy{BaseDelay: s.BaseRetryDelay, MaxDelay: s.MaxRetryDelay, GiveUpAfter: s.GiveUpAfter},
-		Retention:       time.Duration(s.RetentionDays) * day,
-		EventRetention:  time.Duration(s.EventRetentionDays) * day,
-		AuditRetention:  time.Duration(s.AuditRetentionDays) * day,
-		ParkedRetention: time.Duration(s.ParkedEventRetentionDays) * day,
+		Schema:                  s.DatabaseSchema,
+		DatabaseHints:           s.DatabaseHints,
+		Concurrency:             s.WorkerConcurrency,
+		BatchSize:               s.WorkerBatchSize,
+		PayloadMemoryBytes:      s.WorkerPayloadMemoryMB << 20,
+		PollInterval:            s.WorkerPollInterval,
+		Lease:                   s.VisibilityTimeout,
+		RecoveryInterval:        s.RecoveryInterval,
+		ShutdownTimeout:         s.WorkerShutdownTimeout,
+		LowPriorityShare:        s.LowPriorityShare,
+		RequestEvents:           s.RequestEvents,
+		MaxUnansweredCalls:      s.MaxUnansweredCalls,
+		ReportWait:              s.ReportWait,
+		DisableHighPrioritySlot: s.DisableHighPrioritySlot,
+		AutoSuppress:            s.AutoSuppress,
+		Retry:                   notifyq.RetryPolicy{BaseDelay: s.BaseRetryDelay, MaxDelay: s.MaxRetryDelay, GiveUpAfter: s.GiveUpAfter},
+		Retention:               time.Duration(s.RetentionDays) * day,
+		EventRetention:          time.Duration(s.EventRetentionDays) * day,
+		AuditRetention:          time.Duration(s.AuditRetentionDays) * day,
+		ParkedRetention:         time.Duration(s.ParkedEventRetentionDays) * day,
 	}
 	if s.PublicURL != "" {
 		cfg.UnsubscribeURL = s.PublicURL + standalone.UnsubscribePath
 	}
 	if s.RateLimitMax > 0 {
-		cfg.RateLimits = []notifyq.RateLimit{{Max: s.RateLimitMax, Window: s.RateLimitWindow, Reserve: s.RateLimitReserve}}
+		cfg.RateLimits = []notifyq.RateLimit{{
+			Max:     s.RateLimitMax,
+			Window:  s.RateLimitWindow,
+			Reserve: s.RateLimitReserve,
+		}}
 	}
 	return cfg
 }
 
 func newPublisher(s settings.Settings) (*webhook.Publisher, error) {
 	publisher, err := webhook.New(webhook.Config{
-		URL: s.WebhookURL, Secrets: s.WebhookSecrets, Timeout: s.WebhookTimeout, MaxAttempts: s.WebhookMaxAttempts,
-		AllowCIDRs: s.WebhookAllowCIDRs,
+		URL:         s.WebhookURL,
+		Secrets:     s.WebhookSecrets,
+		Timeout:     s.WebhookTimeout,
+		MaxAttempts: s.WebhookMaxAttempts,
+		AllowCIDRs:  s.WebhookAllowCIDRs,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("WEBHOOK_URL: %w", err)

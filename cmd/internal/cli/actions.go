@@ -14,7 +14,9 @@ import (
 
 func sendNowCommand() command {
 	return command{
-		name: "send-now", args: "ID…", summary: "make scheduled or retrying jobs due immediately",
+		name:    "send-now",
+		args:    "ID…",
+		summary: "make scheduled or retrying jobs due immediately",
 		more:    "Channel pauses, open circuits and rate limits still apply.",
 		example: `notifyq send-now 01890000-0000-7000-8000-000000000001 -reason "customer is waiting"`,
 		access:  "the scope operate",
@@ -100,7 +102,9 @@ func rejectEmpty(flags *flag.FlagSet, names ...string) (err error) {
 
 func cancelCommand() command {
 	return command{
-		name: "cancel", args: "[ID…]", summary: "cancel pending jobs",
+		name:    "cancel",
+		args:    "[ID…]",
+		summary: "cancel pending jobs",
 		more: "Pass job IDs, or filters to cancel in bulk. A bulk cancellation counts the jobs first, and spares jobs created after\n" +
 			"the count. Cancelled jobs cannot be redriven.",
 		example: "notifyq cancel -channel EMAIL -tenant shop -since 30m -dry-run",
@@ -221,7 +225,9 @@ func (s *session) cancelPages(ctx context.Context, r cancelRequest) (total cance
 
 func eraseCommand() command {
 	return command{
-		name: "erase", args: "ADDRESS", summary: "erase a recipient's personal data",
+		name:    "erase",
+		args:    "ADDRESS",
+		summary: "erase a recipient's personal data",
 		more: "Cancels the recipient's pending jobs and permanently removes personal data from all of their jobs, under every\n" +
 			"spelling that a search finds. The command counts the jobs first and is safe to repeat.\n" +
 			"With -user instead of an address, it erases that user's jobs, whatever their recipients. To erase a stored user's\n" +

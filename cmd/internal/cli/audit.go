@@ -13,14 +13,18 @@ import (
 
 func auditCommand() command {
 	return command{
-		name: "audit", summary: "list the audit log, newest first",
+		name:    "audit",
+		summary: "list the audit log, newest first",
 		more:    "Entries must match every filter. A tenant's key sees only its own entries, without actors and reasons.",
 		example: "notifyq audit -tenant acme -action reveal",
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
 			for _, name := range []string{"tenant", "action", "actor"} {
-				flags.Func(name, "filter by `"+name+"`", func(value string) error { query.Set(name, value); return nil })
+				flags.Func(name, "filter by `"+name+"`", func(value string) error {
+					query.Set(name, value)
+					return nil
+				})
 			}
 			limit := flags.Int("limit", 50, "maximum `number` of entries to list")
 			return func(s *session, ctx context.Context, args []string) error {

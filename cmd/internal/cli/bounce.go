@@ -21,7 +21,8 @@ const maxReportMailBytes = 2 << 20
 
 func bounceCommand() command {
 	return command{
-		name: "bounce", summary: "record a bounce or complaint email from standard input",
+		name:    "bounce",
+		summary: "record a bounce or complaint email from standard input",
 		more: "The input is one raw DSN or ARF message. Other mail is skipped.\n" +
 			"" +
 			"The exit code is 65 if the input is not an email message. After any other error\n" +

@@ -15,7 +15,9 @@ import (
 
 func pauseCommand() command {
 	return command{
-		name: "pause", args: "CHANNEL", summary: "pause delivery on a channel for all tenants",
+		name:    "pause",
+		args:    "CHANNEL",
+		summary: "pause delivery on a channel for all tenants",
 		more:    "Jobs that are already processing continue. Pending jobs stay queued, but can still expire.",
 		example: `notifyq pause SMS -reason "provider maintenance"`,
 		access:  "the scope operate, and access to all tenants",
@@ -25,7 +27,9 @@ func pauseCommand() command {
 
 func resumeCommand() command {
 	return command{
-		name: "resume", args: "CHANNEL", summary: "resume delivery on a paused channel",
+		name:    "resume",
+		args:    "CHANNEL",
+		summary: "resume delivery on a paused channel",
 		example: `notifyq resume SMS -reason "maintenance finished"`,
 		access:  "the scope operate, and access to all tenants",
 		prepare: changeChannel("resume"),
@@ -72,7 +76,9 @@ type budgetRequest struct {
 
 func budgetsCommand() command {
 	return command{
-		name: "budgets", args: "[set|delete CHANNEL]", summary: "list or change the daily budgets of channels",
+		name:    "budgets",
+		args:    "[set|delete CHANNEL]",
+		summary: "list or change the daily budgets of channels",
 		more:    "A budget covers all tenants and jobs without one. Jobs over it wait until midnight UTC.",
 		example: `notifyq budgets set SMS -daily 1000 -reserve 100 -reason "limit the bill"`,
 		access:  "access to all tenants with the scope read, and operate for changes",

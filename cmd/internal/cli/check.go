@@ -16,7 +16,8 @@ import (
 
 func checkCommand() command {
 	return command{
-		name: "check", summary: "run a health check for Nagios-compatible monitoring",
+		name:    "check",
+		summary: "run a health check for Nagios-compatible monitoring",
 		more: "Exit codes: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. An unavailable database is CRITICAL. A usage error, a rejected\n" +
 			"API key, an unreachable API or an incomplete check is UNKNOWN. Performance data follows the |: lag in seconds and due\n" +
 			"jobs per channel. -failures applies to the problem jobs_failed, and channel_failing is reported regardless.",
@@ -39,9 +40,10 @@ func checkCommand() command {
 
 // thresholds holds the flags of check.
 type thresholds struct {
-	warning, critical time.Duration
-	failures          uint
-	levels            map[string]level // by problem code
+	warning  time.Duration
+	critical time.Duration
+	failures uint
+	levels   map[string]level // by problem code
 }
 
 func (t *thresholds) override(code string) func(string) error {

@@ -46,11 +46,14 @@ func newClient(address, keyFile string, env func(string) string) (*client, error
 	if err != nil || (base.Scheme != "http" && base.Scheme != "https") || base.Host == "" || base.RawQuery != "" || base.User != nil {
 		return nil, usageError("%s must be a URL such as http://notifyq.example.com:3000", from)
 	}
-	c := &client{base: base, http: &http.Client{
-		Timeout: requestTimeout,
-		// A redirect could turn a POST into a GET or send the key to another server.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	c := &client{
+		base: base,
+		http: &http.Client{
+			Timeout: requestTimeout,
+			// A redirect could turn a POST into a GET or send the key to another server.
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
+	}
 	c.key, c.keyFrom, err = readKey(keyFile, env)
 	return c, err
 }
@@ -174,10 +177,17 @@ func (c *client) unreachable(ctx context.Context, err error) error {
 }
 
 func (c *client) refused(r *http.Request, response *http.Response, text []byte) error {
-	p := &apiError{status: response.StatusCode, client: c, route: r.Method + " " + r.URL.Path, retryAfter: response.Header.Get("Retry-After")}
+	p := &apiError{
+		status:     response.StatusCode,
+		client:     c,
+		route:      r.Method + " " + r.URL.Path,
+		retryAfter: response.Header.Get("Retry-After"),
+	}
 	var body struct {
-		Code, Detail, CurrentStatus string
-		Errors                      []fieldError
+		Code          string
+		Detail        string
+		CurrentStatus string
+		Errors        []fieldError
 	}
 	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	if kind == "application/problem+json" && json.Unmarshal(text, &body) == nil {
@@ -192,13 +202,14 @@ func (c *client) refused(r *http.Request, response *http.Response, text []byte) 
 
 // apiError is an error response from the API, or a failure to reach it.
 type apiError struct {
-	status       int // 0 if there was no response
-	code, detail string
-	current      string // the job's status, for a conflict
-	errors       []fieldError
-	retryAfter   string
-	route        string
-	client       *client
+	status     int // 0 if there was no response
+	code       string
+	detail     string
+	current    string // the job's status, for a conflict
+	errors     []fieldError
+	retryAfter string
+	route      string
+	client     *client
 }
 
 type fieldError struct{ Field, Rule string }

@@ -10,13 +10,14 @@ import (
 
 // command is a subcommand.
 type command struct {
-	name, args string
-	summary    string // one line
-	more       string // shown in the command's -help
-	example    string
-	access     string // what the API key needs
-	local      bool   // it does not use the API
-	prepare    func(*flag.FlagSet) run
+	name    string
+	args    string
+	summary string // one line
+	more    string // shown in the command's -help
+	example string
+	access  string // what the API key needs
+	local   bool   // it does not use the API
+	prepare func(*flag.FlagSet) run
 	// ended, if set, replaces the default error reporting and returns the exit code.
 	ended func(*session, error) int
 }

@@ -14,19 +14,26 @@ import (
 
 func deliverabilityCommand() command {
 	return command{
-		name: "deliverability", summary: "count delivered, bounced and complained jobs",
+		name:    "deliverability",
+		summary: "count delivered, bounced and complained jobs",
 		more:    "The rates are hard bounces and complaints per sent job. Without -group, -since or -until, it counts the last 7 days.",
 		example: "notifyq deliverability -tenant acme -by group",
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
 			for name, help := range map[string]string{
-				"by": "count by `field`: tenant (the default), group or category", "tenant": "filter by `tenant`", "channel": "filter by `channel`",
-				"group": "filter by group `name`, in all tenants unless -tenant is set", "category": "filter by `category`",
-				"since": "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z",
-				"until": "only jobs created before this `time`",
+				"by":       "count by `field`: tenant (the default), group or category",
+				"tenant":   "filter by `tenant`",
+				"channel":  "filter by `channel`",
+				"group":    "filter by group `name`, in all tenants unless -tenant is set",
+				"category": "filter by `category`",
+				"since":    "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z",
+				"until":    "only jobs created before this `time`",
 			} {
-				flags.Func(name, help, func(value string) error { query.Set(name, value); return nil })
+				flags.Func(name, help, func(value string) error {
+					query.Set(name, value)
+					return nil
+				})
 			}
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 {

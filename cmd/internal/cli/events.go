@@ -12,7 +12,9 @@ import (
 
 func eventsCommand() command {
 	return command{
-		name: "events", args: "[redrive [ID…]]", summary: "list or redrive parked events",
+		name:    "events",
+		args:    "[redrive [ID…]]",
+		summary: "list or redrive parked events",
 		more: "Without arguments, lists the first 50 parked events. redrive takes event IDs, filters or -all. For the events of a\n" +
 			"disabled endpoint, use notifyq enable instead.",
 		example: `notifyq events redrive -endpoint default -per-second 20 -yes -reason "endpoint fixed"`,

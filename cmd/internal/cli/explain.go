@@ -20,7 +20,9 @@ import (
 
 func explainCommand() command {
 	return command{
-		name: "explain", args: "ID|ADDRESS|KEY", summary: "explain why a notification has not arrived",
+		name:    "explain",
+		args:    "ID|ADDRESS|KEY",
+		summary: "explain why a notification has not arrived",
 		more: "Takes a job ID, any spelling of a recipient, a user, an idempotency key or a provider ID. Quote it if it contains spaces.\n" +
 			"The first line shows the main cause, followed by any other causes and the job's details. If several jobs match, the latest\n" +
 			"is explained, and up to 100 are counted by channel and outcome.\n" +

@@ -14,7 +14,9 @@ import (
 
 func groupCommand() command {
 	return command{
-		name: "group", args: "list [PREFIX] | show|pause|resume|cancel NAME", summary: "list groups, show a group's progress, or pause, resume or cancel it",
+		name:    "group",
+		args:    "list [PREFIX] | show|pause|resume|cancel NAME",
+		summary: "list groups, show a group's progress, or pause, resume or cancel it",
 		more: "Pausing or cancelling stops new sends within two seconds. Cancelled jobs cannot be redriven.\n" +
 			"With a key for all tenants, list covers every tenant. The other actions cover only the default tenant,\n" +
 			"unless you pass -tenant or -all-tenants.",
@@ -35,7 +37,10 @@ func groupCommand() command {
 					return usageError("-all-tenants cannot be combined with -tenant")
 				case len(args) > 0 && len(args) <= 2 && args[0] == "list":
 					return s.listGroups(ctx, map[string]string{
-						"tenant": *tenant, "prefix": strings.Join(args[1:], ""), "limit": strconv.Itoa(*limit), "cursor": *cursor,
+						"tenant": *tenant,
+						"prefix": strings.Join(args[1:], ""),
+						"limit":  strconv.Itoa(*limit),
+						"cursor": *cursor,
 					})
 				case len(args) != 2 || args[1] == "":
 					return usageError("expected an action and a group name")
@@ -57,8 +62,9 @@ func groupCommand() command {
 }
 
 type groupRef struct {
-	tenant, name string
-	allTenants   bool
+	tenant     string
+	name       string
+	allTenants bool
 }
 
 func (g groupRef) path(suffix string) string {

@@ -14,7 +14,8 @@ import (
 
 func listCommand() command {
 	return command{
-		name: "list", summary: "list jobs, newest first",
+		name:    "list",
+		summary: "list jobs, newest first",
 		more:    "Jobs must match every filter. -key cannot be combined with other filters.",
 		example: "notifyq list -status DEAD_LETTERED -limit 20",
 		access:  "the scope read",
@@ -152,7 +153,8 @@ func (s *session) jobRow(j *job, key string) []string {
 
 func tailCommand() command {
 	return command{
-		name: "tail", summary: "print jobs as they fail, until interrupted",
+		name:    "tail",
+		summary: "print jobs as they fail, until interrupted",
 		more: "Prints the latest ten jobs, then polls for more. Each poll reads jobs by creation time, newest first, so a job that\n" +
 			"finishes late can be missed if 200 or more newer jobs have the same status.",
 		example: "notifyq tail -status FAILED,DEAD_LETTERED,SENT",
@@ -167,7 +169,11 @@ func tailCommand() command {
 				}
 				t := tail{session: s, known: map[string]time.Time{}}
 				for status := range strings.SplitSeq(*statuses, ",") {
-					t.filters = append(t.filters, filter{JobFilter: api.JobFilter{Channel: *channel}, Status: strings.TrimSpace(status), Limit: tailWindow})
+					t.filters = append(t.filters, filter{
+						JobFilter: api.JobFilter{Channel: *channel},
+						Status:    strings.TrimSpace(status),
+						Limit:     tailWindow,
+					})
 				}
 				return t.run(ctx, *every)
 			}

@@ -17,7 +17,9 @@ import (
 
 func policiesCommand() command {
 	return command{
-		name: "policies", args: "[show|update|set|delete CATEGORY]", summary: "list or change the limits, quiet hours and expiry of categories",
+		name:    "policies",
+		args:    "[show|update|set|delete CATEGORY]",
+		summary: "list or change the limits, quiet hours and expiry of categories",
 		more: "update changes only the given members, and false, 0, \"\" or [] removes one. A tenant's first update starts from the default.\n" +
 			"set replaces the whole policy. show prints the policy in effect, in the format that both read:\n" +
 			`  {"limits": [{"max": 2, "windowSeconds": 86400}], "unsubscribe": true, "expireAfterSeconds": 172800,` + "\n" +

@@ -25,12 +25,13 @@ import (
 
 // Program holds the process's arguments, environment and standard streams.
 type Program struct {
-	Args           []string // without the binary's name
-	Environ        []string
-	Stdin          io.Reader
-	Stdout, Stderr io.Writer
-	Width          int  // terminal width of Stdout; 0 if it is not a terminal
-	Interactive    bool // whether Stdin is a terminal
+	Args        []string // without the binary's name
+	Environ     []string
+	Stdin       io.Reader
+	Stdout      io.Writer
+	Stderr      io.Writer
+	Width       int  // terminal width of Stdout; 0 if it is not a terminal
+	Interactive bool // whether Stdin is a terminal
 
 	// For tests.
 	at          func() time.Time
@@ -147,7 +148,9 @@ type session struct {
 	Program
 	*screen
 	*client
-	url, keyFile, form string
+	url     string
+	keyFile string
+	form    string
 }
 
 // Environment variables and the default URL.

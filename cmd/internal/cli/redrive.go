@@ -15,7 +15,9 @@ import (
 
 func redriveCommand() command {
 	return command{
-		name: "redrive", args: "[ID…]", summary: "requeue failed or dead-lettered jobs",
+		name:    "redrive",
+		args:    "[ID…]",
+		summary: "requeue failed or dead-lettered jobs",
 		more: "Pass job IDs, or filters for a bulk redrive. A bulk redrive counts the jobs first and then runs on the server, even\n" +
 			"if this command exits; see notifyq redrives. Expired and erased jobs are skipped.",
 		example: `notifyq redrive -status DEAD_LETTERED -since 2h -per-second 20 -dry-run`,
@@ -59,7 +61,12 @@ func redriveCommand() command {
 				if err := rejectEmpty(flags, "error-contains", "tenant", "created-since", "created-until"); err != nil {
 					return err
 				}
-				for name, text := range map[string]*api.TimeText{"-since": &r.Since, "-until": &r.Until, "-created-since": &r.CreatedSince, "-created-until": &r.CreatedUntil} {
+				for name, text := range map[string]*api.TimeText{
+					"-since":         &r.Since,
+					"-until":         &r.Until,
+					"-created-since": &r.CreatedSince,
+					"-created-until": &r.CreatedUntil,
+				} {
 					if *text, err = s.moment(name, *text); err != nil {
 						return err
 					}
@@ -131,7 +138,9 @@ type redrive api.Redrive
 
 func redrivesCommand() command {
 	return command{
-		name: "redrives", args: "[follow|pause|resume|cancel ID]", summary: "list or control bulk redrives",
+		name:    "redrives",
+		args:    "[follow|pause|resume|cancel ID]",
+		summary: "list or control bulk redrives",
 		more: "A bulk redrive requeues jobs at a set rate. Workers then deliver them, and some may fail again. follow only shows\n" +
 			"progress: Ctrl-C leaves the redrive running. Use cancel to stop it.",
 		example: "notifyq redrives",
@@ -276,7 +285,8 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 
 func failuresCommand() command {
 	return command{
-		name: "failures", summary: "group recent failures by error, most frequent first",
+		name:    "failures",
+		summary: "group recent failures by error, most frequent first",
 		more:    "The counts cover only the most recent failed and dead-lettered jobs.",
 		example: "notifyq failures",
 		access:  "the scope read",

@@ -23,7 +23,9 @@ const replayPart = 10_000
 
 func replayCommand() command {
 	return command{
-		name: "replay", args: "FILE...", summary: "after a restore, apply what happened since the backup",
+		name:    "replay",
+		args:    "FILE...",
+		summary: "after a restore, apply what happened since the backup",
 		more: "Run it before workers start. Pass all files of events at once, or - for standard\n" +
 			"input. The command is safe to repeat.",
 		example: "notifyq replay - -vendor-log -yes -reason INC-123 < mail.log",

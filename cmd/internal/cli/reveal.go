@@ -15,7 +15,9 @@ import (
 
 func revealCommand() command {
 	return command{
-		name: "reveal", args: "ID", summary: "show a job's payload or rendered message",
+		name:    "reveal",
+		args:    "ID",
+		summary: "show a job's payload or rendered message",
 		more:    "The access is recorded in the audit log. With -message, notes go to standard error.",
 		example: `notifyq reveal 01890000-0000-7000-8000-000000000001 -reason "support ticket 4711"`,
 		access:  "the scope reveal or operate",

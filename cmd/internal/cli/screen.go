@@ -16,16 +16,20 @@ import (
 
 // screen formats and writes all output.
 type screen struct {
-	out, err io.Writer
-	width    int // terminal width; 0 if the output is not a terminal
-	colours  bool
-	json     bool
-	now      func() time.Time
+	out     io.Writer
+	err     io.Writer
+	width   int // terminal width; 0 if the output is not a terminal
+	colours bool
+	json    bool
+	now     func() time.Time
 }
 
 func newScreen(p *Program) *screen {
 	s := &screen{
-		out: p.Stdout, err: p.Stderr, width: p.Width, now: time.Now,
+		out:     p.Stdout,
+		err:     p.Stderr,
+		width:   p.Width,
+		now:     time.Now,
 		colours: p.Width > 0 && p.env("NO_COLOR") == "" && p.env("TERM") != "dumb",
 	}
 	if p.at != nil {

@@ -39,7 +39,9 @@ type textPayload struct {
 
 func sendCommand() command {
 	return command{
-		name: "send", args: "RECIPIENT", summary: "schedule a notification",
+		name:    "send",
+		args:    "RECIPIENT",
+		summary: "schedule a notification",
 		more: "Pass the content with -subject and -text, or with -payload. With -key, repeating the command sends nothing new.\n" +
 			"A payload must be UTF-8, and can have up to 64 MiB. The server's limit also applies.\n" +
 			"Only one of -payload and -fallback can read standard input.",

@@ -12,7 +12,9 @@ import (
 
 func sendersCommand() command {
 	return command{
-		name: "senders", args: "show|set|delete TENANT [SENDER...]", summary: "show or change the senders that a tenant's emails may use",
+		name:    "senders",
+		args:    "show|set|delete TENANT [SENDER...]",
+		summary: "show or change the senders that a tenant's emails may use",
 		more:    "set replaces the stored list with the given addresses and domains. An empty list refuses every sender outside EMAIL_SENDERS.",
 		example: "notifyq senders set acme acme.example billing@pay.example -reason verified",
 		access:  "the scope tenants",

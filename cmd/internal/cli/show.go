@@ -16,7 +16,9 @@ import (
 
 func showCommand() command {
 	return command{
-		name: "show", args: "ID|ADDRESS|KEY", summary: "show a job and its attempts",
+		name:    "show",
+		args:    "ID|ADDRESS|KEY",
+		summary: "show a job and its attempts",
 		more: "It finds the job as explain does. If several jobs match, the latest is shown.\n" +
 			"With -o json, the job object includes an attempts array.",
 		example: "notifyq show ann@example.com",
@@ -138,7 +140,9 @@ func (s *session) attempts(all []api.Attempt) {
 
 func historyCommand() command {
 	return command{
-		name: "history", args: "ID|ADDRESS|KEY", summary: "show a job's audit log, events and reports",
+		name:    "history",
+		args:    "ID|ADDRESS|KEY",
+		summary: "show a job's audit log, events and reports",
 		more:    "If several jobs match, the latest is shown.",
 		example: "notifyq history ann@example.com",
 		access:  "the scope read",

@@ -19,7 +19,8 @@ import (
 
 func statusCommand() command {
 	return command{
-		name: "status", summary: "show current problems, most severe first",
+		name:    "status",
+		summary: "show current problems, most severe first",
 		more: "It also shows the channels, and the bounces and complaints among the jobs of the last 24 hours. With a key that is limited\n" +
 			"to one tenant, the report covers that tenant's jobs. The exit code is 0 even if there are problems.",
 		example: "notifyq status",
@@ -353,7 +354,13 @@ func (s *session) holdTable(holds []api.Hold) {
 		if h.FailedOver {
 			state += ", failed over"
 		}
-		scope := holdtext.Hold{Channel: h.Channel, Scope: h.Scope, Tenant: h.Tenant, AllTenants: h.AllTenants, Destination: string(h.Destination)}
+		scope := holdtext.Hold{
+			Channel:     h.Channel,
+			Scope:       h.Scope,
+			Tenant:      h.Tenant,
+			AllTenants:  h.AllTenants,
+			Destination: string(h.Destination),
+		}
 		rows[i] = []string{scope.Jobs(), state, h.Cause, span(s.now().Sub(h.Since.Time))}
 	}
 	s.table([]column{{name: "HELD BACK", minWidth: 24}, {name: "STATE"}, {name: "CAUSE"}, {name: "FOR"}}, rows)
@@ -364,7 +371,8 @@ func (s *session) holdTable(holds []api.Hold) {
 
 func workersCommand() command {
 	return command{
-		name: "workers", summary: "list workers with their state and channels",
+		name:    "workers",
+		summary: "list workers with their state and channels",
 		more: "A worker is running, draining or offline. It is removed after a graceful shutdown; an offline worker stays listed for\n" +
 			"a day. OPEN CIRCUITS lists the channels whose provider is failing and receives only probes.",
 		example: "notifyq workers",

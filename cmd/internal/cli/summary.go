@@ -121,8 +121,10 @@ func (f *found) noticePeriods() []filter {
 
 // summaryKey holds what the jobs of a summary's row share.
 type summaryKey struct {
-	channel, outcome, reason string
-	digest                   string // the outcome of the digest that the jobs have joined
+	channel string
+	outcome string
+	reason  string
+	digest  string // the outcome of the digest that the jobs have joined
 }
 
 type summaryRow struct {
@@ -136,7 +138,9 @@ var outcomeOrder = []string{
 	"SENT", "IN_DIGEST", "CANCELLED", "PROCESSING", "PENDING", "SENT (complained)", "SENT (dropped)", "SENT (bounced)", "DEAD_LETTERED", "FAILED",
 }
 
-func (k summaryKey) severity() int { return slices.Index(outcomeOrder, cmp.Or(k.digest, k.outcome)) }
+func (k summaryKey) severity() int {
+	return slices.Index(outcomeOrder, cmp.Or(k.digest, k.outcome))
+}
 
 func (k summaryKey) needsAttention() bool {
 	return k.severity() > slices.Index(outcomeOrder, "CANCELLED")

@@ -52,7 +52,9 @@ func (r *suppressionRequest) bind(flags *flag.FlagSet) {
 
 func suppressionsCommand() command {
 	return command{
-		name: "suppressions", args: "[list|add|remove|import|export] [ADDRESS|FILE]", summary: "list or change the addresses that get no notifications",
+		name:    "suppressions",
+		args:    "[list|add|remove|import|export] [ADDRESS|FILE]",
+		summary: "list or change the addresses that get no notifications",
 		more: "remove needs an address, or -since and -type to undo a wave of false bounces.\n" +
 			"import reads CSV from a file or -, and the flags supply missing values. export writes CSV to a file or standard output.",
 		example: "notifyq suppressions list ann@example.com",
@@ -168,8 +170,14 @@ const maxImportBytes = 32 << 20
 func (r *suppressionRequest) query() string {
 	query := url.Values{}
 	for name, value := range map[string]string{
-		"channel": r.Channel, "tenant": r.Tenant, "category": r.Category, "type": r.Type, "since": string(r.Since), "until": string(r.Until),
-		"country": r.Country, "reason": r.Reason,
+		"channel":  r.Channel,
+		"tenant":   r.Tenant,
+		"category": r.Category,
+		"type":     r.Type,
+		"since":    string(r.Since),
+		"until":    string(r.Until),
+		"country":  r.Country,
+		"reason":   r.Reason,
 	} {
 		if value != "" {
 			query.Set(name, value)

@@ -19,7 +19,10 @@ import (
 
 func templatesCommand() command {
 	return command{
-		name: "templates", args: "check [DIR]", summary: "render every template with its sample.json and report faults", local: true,
+		name:    "templates",
+		args:    "check [DIR]",
+		summary: "render every template with its sample.json and report faults",
+		local:   true,
 		more: "It needs no API and no database. DIR defaults to TEMPLATES_DIR. Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the\n" +
 			"server. Each file is rendered with the sample.json in its directory: with and without an unsubscribe link, and as a digest.\n" +
 			"In the branches that the sample does not select, only calls, fields and layouts are checked.\n" +
@@ -72,7 +75,9 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 		return nil, fmt.Errorf("%s is not a readable directory", dir)
 	}
 	set, err := templates.New(templates.Config{
-		FS: os.DirFS(dir), Logger: slog.New(slog.DiscardHandler), Locale: s.env("TEMPLATES_LOCALE"),
+		FS:         os.DirFS(dir),
+		Logger:     slog.New(slog.DiscardHandler),
+		Locale:     s.env("TEMPLATES_LOCALE"),
 		URLSchemes: strings.Fields(strings.ReplaceAll(strings.ToLower(s.env("TEMPLATES_URL_SCHEMES")), ",", " ")),
 	})
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {

@@ -22,7 +22,9 @@ import (
 
 func limitsCommand() command {
 	return command{
-		name: "limits", args: "[show|set|pause|resume|delete TENANT]", summary: "list or change tenants' limits, or pause a tenant",
+		name:    "limits",
+		args:    "[show|set|pause|resume|delete TENANT]",
+		summary: "list or change tenants' limits, or pause a tenant",
 		more: "set changes only the given limits, and 0 removes one with its reserve, so that the default applies.\n" +
 			"delete removes all limits, including a pause.\n" +
 			"A tenant gets the default for each limit that it does not set. Listed and shown limits include the defaults.",
@@ -254,7 +256,11 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 		}
 		return nil
 	})
-	for member, what := range map[string]string{"daily": "daily quota", "monthly": "monthly quota", "reserve": "part of a quota kept for HIGH jobs,"} {
+	for member, what := range map[string]string{
+		"daily":   "daily quota",
+		"monthly": "monthly quota",
+		"reserve": "part of a quota kept for HIGH jobs,",
+	} {
 		bind(member, what+" as `CHANNEL=N`; can be repeated", "CHANNEL=N, such as SMS=1000; repeat the flag for each channel", func(text string) bool {
 			return c.setQuota(member, text)
 		})
@@ -291,17 +297,23 @@ func (c *limitsChange) setQuota(member, text string) bool {
 
 func usageCommand() command {
 	return command{
-		name: "usage", summary: "show sent jobs by day, tenant and channel",
+		name:    "usage",
+		summary: "show sent jobs by day, tenant and channel",
 		more:    "Days are in UTC. Without -month, -from or -to, it shows the current month.",
 		example: "notifyq usage -tenant acme -month 2026-01",
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
 			for name, help := range map[string]string{
-				"tenant": "filter by `tenant`", "channel": "filter by `channel`",
-				"from": "first `day` to show, such as 2026-01-15", "to": "last `day` to show",
+				"tenant":  "filter by `tenant`",
+				"channel": "filter by `channel`",
+				"from":    "first `day` to show, such as 2026-01-15",
+				"to":      "last `day` to show",
 			} {
-				flags.Func(name, help, func(value string) error { query.Set(name, value); return nil })
+				flags.Func(name, help, func(value string) error {
+					query.Set(name, value)
+					return nil
+				})
 			}
 			month := flags.String("month", "", "`month` to show, such as 2026-01")
 			return func(s *session, ctx context.Context, args []string) error {
@@ -351,13 +363,17 @@ func (s *session) listUsage(ctx context.Context, query url.Values) error {
 
 func tenantsCommand() command {
 	return command{
-		name: "tenants", summary: "list active tenants with their backlogs, usage and quotas",
+		name:    "tenants",
+		summary: "list active tenants with their backlogs, usage and quotas",
 		more:    "A tenant is active if it has a stored job, its own limits or usage this month. Days and months are in UTC.",
 		example: "notifyq tenants -tenant acme",
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
-			flags.Func("tenant", "show only this `tenant`", func(value string) error { query.Set("tenant", value); return nil })
+			flags.Func("tenant", "show only this `tenant`", func(value string) error {
+				query.Set("tenant", value)
+				return nil
+			})
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 {
 					return usageError("unexpected argument; did you mean -tenant %s?", args[0])
@@ -415,7 +431,9 @@ func ofLimit(limit int64) string {
 
 func purgeCommand() command {
 	return command{
-		name: "purge", args: "TENANT", summary: "permanently delete a tenant's data",
+		name:    "purge",
+		args:    "TENANT",
+		summary: "permanently delete a tenant's data",
 		more: "Revokes the tenant's keys and stops its jobs. Workers then delete everything except usage, the audit log and hashes of\n" +
 			"opt-outs. The command exits with 5 while the purge is running.",
 		example: "notifyq purge acme -yes -wait -reason \"Contract ended\"",

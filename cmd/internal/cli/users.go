@@ -22,7 +22,9 @@ import (
 
 func usersCommand() command {
 	return command{
-		name: "users", args: "list|show|export|erase [ID|ADDRESS]", summary: "list, show, export or erase stored users",
+		name:    "users",
+		args:    "list|show|export|erase [ID|ADDRESS]",
+		summary: "list, show, export or erase stored users",
 		more: "A key for all tenants needs the scope tenants for the users of a tenant. export writes JSON to standard output.\n" +
 			"export and erase take only an ID. With a key for all tenants, they need -tenant for the user of a tenant.",
 		example: "notifyq users list -tenant acme",
@@ -66,7 +68,10 @@ type tenantChoice struct {
 
 func bindTenantChoice(flags *flag.FlagSet) *tenantChoice {
 	t := new(tenantChoice)
-	flags.Func("tenant", "search only this `tenant`; '' is the default tenant", func(name string) error { *t = tenantChoice{name, true}; return nil })
+	flags.Func("tenant", "search only this `tenant`; '' is the default tenant", func(name string) error {
+		*t = tenantChoice{name, true}
+		return nil
+	})
 	return t
 }
 
@@ -117,7 +122,11 @@ func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantCh
 		if size := min(limit-len(found), maxPage); term == "" {
 			_, err = s.get(ctx, "/users"+queryOf("tenant", tenant.name, "cursor", cursor, "limit", strconv.Itoa(size)), &page)
 		} else {
-			_, err = s.post(ctx, "/users/search"+queryOf("tenant", tenant.name), filter{JobFilter: api.JobFilter{Cursor: cursor}, Query: term, Limit: size}, &page)
+			_, err = s.post(ctx, "/users/search"+queryOf("tenant", tenant.name), filter{
+				JobFilter: api.JobFilter{Cursor: cursor},
+				Query:     term,
+				Limit:     size,
+			}, &page)
 		}
 		for _, u := range page.Items {
 			if tenant.excludes(u.Tenant) { // the default tenant comes first

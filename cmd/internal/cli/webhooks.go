@@ -17,7 +17,8 @@ import (
 
 func webhooksCommand() command {
 	return command{
-		name: "webhooks", args: "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
+		name:    "webhooks",
+		args:    "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
 		summary: "list webhook endpoints, or manage a tenant's endpoint",
 		more:    "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries.",
 		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
@@ -46,20 +47,35 @@ func webhooksCommand() command {
 // webhookCall is one invocation of the webhooks command.
 type webhookCall struct {
 	*session
-	name, tenant, to, topics string
-	event, state             string
-	since, until             api.TimeText
-	overlap                  time.Duration
-	limit                    int
-	all, yes                 bool
-	reason                   *string
-	query                    url.Values
+	name    string
+	tenant  string
+	to      string
+	topics  string
+	event   string
+	state   string
+	since   api.TimeText
+	until   api.TimeText
+	overlap time.Duration
+	limit   int
+	all     bool
+	yes     bool
+	reason  *string
+	query   url.Values
 }
 
 func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []string) error {
 	actions := map[string]func(context.Context) error{
-		"list": c.listAll, "create": c.create, "show": c.describe, "update": c.update, "delete": c.remove, "enable": c.enableOne,
-		"disable": c.disable, "rotate": c.rotate, "test": c.test, "deliveries": c.deliveries, "replay": c.replay,
+		"list":       c.listAll,
+		"create":     c.create,
+		"show":       c.describe,
+		"update":     c.update,
+		"delete":     c.remove,
+		"enable":     c.enableOne,
+		"disable":    c.disable,
+		"rotate":     c.rotate,
+		"test":       c.test,
+		"deliveries": c.deliveries,
+		"replay":     c.replay,
 	}
 	action := "list"
 	switch {
@@ -94,8 +110,15 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 func checkWebhookFlags(flags *flag.FlagSet, action string) (err error) {
 	const settings, filter = "create and update", "deliveries and replay"
 	usedBy := map[string]string{
-		"all": "list", "to": settings, "events": settings, "overlap": "rotate", "limit": "deliveries",
-		"event": filter, "state": filter, "since": filter, "until": filter,
+		"all":     "list",
+		"to":      settings,
+		"events":  settings,
+		"overlap": "rotate",
+		"limit":   "deliveries",
+		"event":   filter,
+		"state":   filter,
+		"since":   filter,
+		"until":   filter,
 	}
 	flags.Visit(func(f *flag.Flag) {
 		if actions := usedBy[f.Name]; actions != "" && !strings.Contains(actions, action) {
@@ -242,7 +265,12 @@ func (c *webhookCall) filter() (map[string]string, error) {
 	since, sinceErr := c.moment("-since", c.since)
 	until, untilErr := c.moment("-until", c.until)
 	given := map[string]string{}
-	for name, value := range map[string]string{"eventId": c.event, "state": c.state, "since": string(since), "until": string(until)} {
+	for name, value := range map[string]string{
+		"eventId": c.event,
+		"state":   c.state,
+		"since":   string(since),
+		"until":   string(until),
+	} {
 		if value != "" {
 			given[name] = value
 		}
@@ -298,7 +326,9 @@ func (c *webhookCall) replay(ctx context.Context) error {
 
 func enableCommand() command {
 	return command{
-		name: "enable", args: "ENDPOINT", summary: "enable a webhook endpoint and redrive the events that it missed",
+		name:    "enable",
+		args:    "ENDPOINT",
+		summary: "enable a webhook endpoint and redrive the events that it missed",
 		more:    "Make sure that the endpoint has recovered first. notifyq status lists disabled endpoints.",
 		example: `notifyq enable default -reason "endpoint fixed"`,
 		access:  "the scope operate",

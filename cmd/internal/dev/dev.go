@@ -54,8 +54,13 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 	allowTenantWebhooks(&s, listener.Addr())
 	s.PublicURL = cmp.Or(s.PublicURL, "http://"+address.String())
 	node, err := app.NewNode(ctx, app.NodeConfig{
-		Name: "notifyq-api", Settings: s, Logger: app.NewLogger(d.Stderr, s.LogLevel), API: true, Worker: true, Inbox: true,
-		OnReady: func() { screen{d.Stdout}.welcome(s, "http://"+address.String()) },
+		Name:     "notifyq-api",
+		Settings: s,
+		Logger:   app.NewLogger(d.Stderr, s.LogLevel),
+		API:      true,
+		Worker:   true,
+		Inbox:    true,
+		OnReady:  func() { screen{d.Stdout}.welcome(s, "http://"+address.String()) },
 	})
 	if err != nil {
 		return err

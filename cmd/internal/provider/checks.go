@@ -30,7 +30,11 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 	}
 	core.Of(&cfg).AcceptsRecipient = func(tenant, channel, recipient string) bool {
 		check := withoutPayload[channel]
-		return check == nil || check(notifyq.Notification{Tenant: tenant, Channel: notifyq.Channel(channel), Recipient: recipient}) == nil
+		return check == nil || check(notifyq.Notification{
+			Tenant:    tenant,
+			Channel:   notifyq.Channel(channel),
+			Recipient: recipient,
+		}) == nil
 	}
 	cfg.ValidateSender = func(n notifyq.Notification, stored []string) error {
 		listed := stored != nil && n.Channel == notifyq.ChannelEmail // also with a gateway, or if only the workers name the provider
@@ -132,7 +136,11 @@ func checksOf(s settings.Settings, name string) (c checks) {
 	if name == settings.ProviderSMTP {
 		medium, c.payload = notifyq.ChannelEmail, smtp.Check
 	} else if vendor := vendors.Find(name); vendor != nil {
-		medium, c = vendor.Channel, checks{payload: vendor.Payload, recipient: vendor.Recipient, notification: vendor.Notification}
+		medium, c = vendor.Channel, checks{
+			payload:      vendor.Payload,
+			recipient:    vendor.Recipient,
+			notification: vendor.Notification,
+		}
 	}
 	switch medium {
 	case notifyq.ChannelEmail:

@@ -80,7 +80,12 @@ func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) (reasons [
 		note(c.payload(d.Payload))
 	}
 	if c.notification != nil {
-		note(c.notification(notifyq.Notification{Tenant: d.Tenant, Recipient: d.Recipient, Channel: d.Channel, Payload: d.Payload}))
+		note(c.notification(notifyq.Notification{
+			Tenant:    d.Tenant,
+			Recipient: d.Recipient,
+			Channel:   d.Channel,
+			Payload:   d.Payload,
+		}))
 	}
 	if c.isEmail != nil {
 		note(senders.With(d.Tenant, d.Senders).Check(d.Tenant, d.Payload))

@@ -68,8 +68,12 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string]notifyq.Provider, log *slog.Logger) notifyq.ProviderConfig {
 	config := func(name string, l settings.Limits) notifyq.ProviderConfig {
 		return notifyq.ProviderConfig{
-			Provider: made[name], Timeout: l.Timeout, Concurrency: l.Concurrency, RatePerSecond: l.RatePerSecond, RateShared: l.RateShared,
-			Deduplicates: settings.KindOf(name) == settings.ProviderHTTP && s.Account(name).ProviderURLDeduplicates,
+			Provider:      made[name],
+			Timeout:       l.Timeout,
+			Concurrency:   l.Concurrency,
+			RatePerSecond: l.RatePerSecond,
+			RateShared:    l.RateShared,
+			Deduplicates:  settings.KindOf(name) == settings.ProviderHTTP && s.Account(name).ProviderURLDeduplicates,
 		}
 	}
 	own, failover := s.Own[channel], s.FailoverOf(channel)
@@ -84,7 +88,11 @@ func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string
 		members = append(members, member)
 	}
 	cfg := config("", own.Limits)
-	cfg.Route = &notifyq.Route{Failover: members[:len(failover)], Accounts: members[len(failover):], AllowDuplicates: own.AllowDuplicates}
+	cfg.Route = &notifyq.Route{
+		Failover:        members[:len(failover)],
+		Accounts:        members[len(failover):],
+		AllowDuplicates: own.AllowDuplicates,
+	}
 	if own.Tenants != nil {
 		cfg.Route.ForTenant = forTenant(channel, own.Tenants, log)
 	}
@@ -131,7 +139,9 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	switch name {
 	case settings.ProviderMock:
 		mock, err := demo.NewProvider(pool, demo.ProviderConfig{
-			Schema: s.DatabaseSchema, FailureRate: s.MockFailureRate, Logger: logger,
+			Schema:      s.DatabaseSchema,
+			FailureRate: s.MockFailureRate,
+			Logger:      logger,
 		})
 		if err != nil {
 			return nil, err
@@ -153,8 +163,11 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 		return mail, nil
 	case settings.ProviderHTTP:
 		gateway, err := httpprovider.New(httpprovider.Config{
-			URL: s.ProviderURL, MaxIdle: s.WorkerConcurrency, Transport: Transport(s), Senders: s.EmailSenders,
-			RawBody: s.ProviderURLRawBody,
+			URL:       s.ProviderURL,
+			MaxIdle:   s.WorkerConcurrency,
+			Transport: Transport(s),
+			Senders:   s.EmailSenders,
+			RawBody:   s.ProviderURLRawBody,
 		})
 		if err != nil {
 			return nil, fmt.Errorf("PROVIDER_URL: %w", err)
@@ -165,7 +178,11 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	if vendor == nil {
 		return nil, errors.New("unknown provider")
 	}
-	made, err := vendor.New(s.Vendors, vendors.Env{Senders: s.EmailSenders, Transport: Transport(s), TwilioStatusURL: s.TwilioStatusURL()})
+	made, err := vendor.New(s.Vendors, vendors.Env{
+		Senders:         s.EmailSenders,
+		Transport:       Transport(s),
+		TwilioStatusURL: s.TwilioStatusURL(),
+	})
 	if err != nil {
 		return nil, err
 	}

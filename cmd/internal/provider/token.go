@@ -39,8 +39,11 @@ type tokens struct {
 func newTokens(s settings.Settings) *tokens {
 	t := &tokens{
 		cfg: clientcredentials.Config{
-			ClientID: s.SMTPClientID, ClientSecret: s.SMTPClientSecret, TokenURL: s.SMTPTokenURL,
-			Scopes: strings.Fields(s.SMTPTokenScope), AuthStyle: oauth2.AuthStyleInParams,
+			ClientID:     s.SMTPClientID,
+			ClientSecret: s.SMTPClientSecret,
+			TokenURL:     s.SMTPTokenURL,
+			Scopes:       strings.Fields(s.SMTPTokenScope),
+			AuthStyle:    oauth2.AuthStyleInParams,
 		},
 		client: &http.Client{
 			Timeout:   tokenTimeout,

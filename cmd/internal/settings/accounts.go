@@ -76,8 +76,14 @@ func (c *checker) readAccounts() (rows []setting) {
 func (c *checker) readAccount(a *account) []setting {
 	s, kind := c.s, KindOf(a.name)
 	own := &Settings{
-		EmailSenders: s.EmailSenders, RecipientCountry: s.RecipientCountry, ProxyURL: s.ProxyURL, NoProxy: s.NoProxy,
-		WorkerConcurrency: s.WorkerConcurrency, Vendors: vendors.Values{}, PublicURL: s.PublicURL, Reports: s.Reports,
+		EmailSenders:      s.EmailSenders,
+		RecipientCountry:  s.RecipientCountry,
+		ProxyURL:          s.ProxyURL,
+		NoProxy:           s.NoProxy,
+		WorkerConcurrency: s.WorkerConcurrency,
+		Vendors:           vendors.Values{},
+		PublicURL:         s.PublicURL,
+		Reports:           s.Reports,
 	}
 	if s.accounts == nil {
 		s.accounts = make(map[string]*Settings)
@@ -86,7 +92,14 @@ func (c *checker) readAccount(a *account) []setting {
 	rows := slices.DeleteFunc(providerRows(own), func(row setting) bool { return row.group != groupOf(kind) })
 	rows = append(rows, vendorRows(own.Vendors, func(vendor string) bool { return vendor == kind })...)
 
-	sub := &checker{s: own, o: c.o, account: a, given: map[string]string{}, broken: map[string]bool{}, missing: map[string]bool{}}
+	sub := &checker{
+		s:       own,
+		o:       c.o,
+		account: a,
+		given:   map[string]string{},
+		broken:  map[string]bool{},
+		missing: map[string]bool{},
+	}
 	prefixed := slices.Clone(rows)
 	for i := range rows {
 		prefixed[i].name = sub.variable(rows[i].name)

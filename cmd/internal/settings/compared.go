@@ -65,7 +65,11 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 	uses := func(medium notifyq.Channel) bool {
 		return channel == medium || slices.ContainsFunc(names, func(name string) bool { return homeOf(KindOf(name)) == medium })
 	}
-	values := map[string]string{variable: strings.Join(s.FailoverOf(channel), ","), variable + tenantsSuffix: "", "PUBLIC_URL": s.PublicURL}
+	values := map[string]string{
+		variable:                 strings.Join(s.FailoverOf(channel), ","),
+		variable + tenantsSuffix: "",
+		"PUBLIC_URL":             s.PublicURL,
+	}
 	values["USERS"] = ""
 	if s.Users {
 		values["USERS"] = "true"

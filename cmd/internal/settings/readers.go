@@ -16,7 +16,10 @@ func (r Role) Binary() string { return "notifyq-" + string(r) }
 // groupReaders has the binary that reads a group's settings, unless readBy says otherwise. The providers' own groups
 // belong to the worker.
 var groupReaders = map[string]Role{
-	groupWorker: RoleWorker, groupWebhook: RoleWorker, groupRetention: RoleWorker, groupReportSources: RoleAPI,
+	groupWorker:        RoleWorker,
+	groupWebhook:       RoleWorker,
+	groupRetention:     RoleWorker,
+	groupReportSources: RoleAPI,
 }
 
 // readBy overrides the reader of the setting's group.

@@ -59,8 +59,13 @@ const otherVendors = "other"
 func (s Settings) VendorChannels() map[string][]notifyq.Channel {
 	r := &s.Reports
 	secrets := map[string][]string{
-		"ses": r.SESTopics, "resend": r.ResendSecrets, "sendgrid": r.SendGridKeys, "postmark": r.PostmarkTokens,
-		"mailgun": r.MailgunKeys, "twilio": r.TwilioTokens, "vonage": r.VonageSecrets,
+		"ses":      r.SESTopics,
+		"resend":   r.ResendSecrets,
+		"sendgrid": r.SendGridKeys,
+		"postmark": r.PostmarkTokens,
+		"mailgun":  r.MailgunKeys,
+		"twilio":   r.TwilioTokens,
+		"vonage":   r.VonageSecrets,
 	}
 	served := map[string][]notifyq.Channel{}
 	for _, channel := range s.Channels {

@@ -155,7 +155,10 @@ func oneOf(names []string) string {
 
 func level(into *slog.Level) value {
 	levels := map[string]slog.Level{
-		"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError,
+		"debug": slog.LevelDebug,
+		"info":  slog.LevelInfo,
+		"warn":  slog.LevelWarn,
+		"error": slog.LevelError,
 	}
 	const form = "debug, info, warn or error"
 	return value{form, func(text string) error {

@@ -105,7 +105,11 @@ var remedies = map[string][]remedy{
 		{codes: "5.7.139", text: "Microsoft 365 needs OAuth: set SMTP_TOKEN_URL and SMTP_TOKEN_SCOPE, and allow SMTP AUTH for the user in SMTP_URL"},
 		{codes: "535 5.7.3 5.7.8", text: "check the login in SMTP_URL; with OAuth, check SMTP_TOKEN_SCOPE and that the application may send as that user"},
 		// These replies have no enhanced code, so they may concern the client.
-		{codes: "550 553 554", permanent: true, text: "if the message is right, check the login in SMTP_URL, and that the server relays for this machine"},
+		{
+			codes:     "550 553 554",
+			permanent: true,
+			text:      "if the message is right, check the login in SMTP_URL, and that the server relays for this machine",
+		},
 	},
 	"http": {{text: "check the user and password in PROVIDER_URL, and the gateway's account"}},
 	"resend": {
@@ -171,19 +175,35 @@ var remedies = map[string][]remedy{
 	},
 	"webpush": {
 		{text: "WEBPUSH_KEY must be the private half of the key with which the browser subscribed, and WEBPUSH_SUBJECT a public address"},
-		{codes: noCode, permanent: true, text: "if the push service has a private address, add its range to WEBPUSH_ALLOW_CIDRS"},
+		{
+			codes:     noCode,
+			permanent: true,
+			text:      "if the push service has a private address, add its range to WEBPUSH_ALLOW_CIDRS",
+		},
 	},
 	"slack": {
-		{codes: "not_in_channel channel_not_found", permanent: true, text: "use the channel's ID, and invite the bot of SLACK_TOKEN to the channel"},
+		{
+			codes:     "not_in_channel channel_not_found",
+			permanent: true,
+			text:      "use the channel's ID, and invite the bot of SLACK_TOKEN to the channel",
+		},
 		{codes: "unknown_method", text: "SLACK_URL must end in /api"},
 		{text: "SLACK_TOKEN must be the app's Bot User OAuth Token (xoxb-…) with the chat:write scope; reinstall the app after adding a scope"},
 	},
 	"chatwebhook": {
 		{text: "the payload's subscription.url must be the webhook's whole URL; CHATWEBHOOK_ALLOW_CIDRS is needed only for a private server"},
-		{codes: noCode, permanent: true, text: "if the chat server has a private address, add its range to CHATWEBHOOK_ALLOW_CIDRS"},
+		{
+			codes:     noCode,
+			permanent: true,
+			text:      "if the chat server has a private address, add its range to CHATWEBHOOK_ALLOW_CIDRS",
+		},
 	},
 	"telegram": {
-		{codes: "chat_not_found not_started not_member", permanent: true, text: "use the chat's numeric ID; the user must first start the bot of TELEGRAM_TOKEN, or add it to the group"},
+		{
+			codes:     "chat_not_found not_started not_member",
+			permanent: true,
+			text:      "use the chat's numeric ID; the user must first start the bot of TELEGRAM_TOKEN, or add it to the group",
+		},
 		{text: "TELEGRAM_TOKEN must be the bot's current token from @BotFather"},
 	},
 }

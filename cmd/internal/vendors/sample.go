@@ -16,8 +16,10 @@ import (
 var (
 	sampleAccount = sync.OnceValue(func() string {
 		return string(must(json.Marshal(map[string]string{
-			"project_id": "shop", "client_email": "push@shop.example", "private_key": inPEM(must(rsa.GenerateKey(rand.Reader, 2048))),
-			"token_uri": "https://token.example",
+			"project_id":   "shop",
+			"client_email": "push@shop.example",
+			"private_key":  inPEM(must(rsa.GenerateKey(rand.Reader, 2048))),
+			"token_uri":    "https://token.example",
 		})))
 	})
 	sampleKey   = sync.OnceValue(func() string { return inPEM(newP256()) })

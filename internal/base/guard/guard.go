@@ -29,7 +29,10 @@ func Call(log *slog.Logger, in string, do func() error) (err error) {
 
 // Run is like Call, for work without a result.
 func Run(log *slog.Logger, in string, do func()) {
-	_ = Call(log, in, func() error { do(); return nil })
+	_ = Call(log, in, func() error {
+		do()
+		return nil
+	})
 }
 
 // Logger returns a logger that does not panic. It reports a panic of log's handler on standard error.

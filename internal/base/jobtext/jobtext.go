@@ -37,7 +37,9 @@ var reasons = map[string]string{
 }
 
 // IsFreeText reports whether an operator or the application wrote a cancelled job's reason.
-func IsFreeText(reason string) bool { return strings.TrimSpace(reason) != "" && reasons[reason] == "" }
+func IsFreeText(reason string) bool {
+	return strings.TrimSpace(reason) != "" && reasons[reason] == ""
+}
 
 // Cancellation says why a job was cancelled. Free text is returned unchanged, and can contain personal data.
 func Cancellation(reason, code string) string {

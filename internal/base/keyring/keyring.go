@@ -30,7 +30,11 @@ type Ring struct {
 	setting func() registration.Setting
 }
 
-var settingKey = registration.Key{Name: "ENCRYPTION_KEYS", Field: "TenantWebhooks.EncryptionKeys", Rule: registration.Keyring}
+var settingKey = registration.Key{
+	Name:  "ENCRYPTION_KEYS",
+	Field: "TenantWebhooks.EncryptionKeys",
+	Rule:  registration.Keyring,
+}
 
 // Setting returns the fingerprints of the keys. A nil ring has none.
 func (r *Ring) Setting() registration.Setting {

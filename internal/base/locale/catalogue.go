@@ -188,7 +188,9 @@ func (w Words) Text(key string, pairs ...string) string {
 type Source struct{ current func() (*Catalogue, string) }
 
 // NewSource returns a Source whose catalogue and default locale may change, when templates are reloaded.
-func NewSource(current func() (c *Catalogue, defaultLocale string)) Source { return Source{current} }
+func NewSource(current func() (c *Catalogue, defaultLocale string)) Source {
+	return Source{current}
+}
 
 func (s *Source) source() *Source { return s }
 

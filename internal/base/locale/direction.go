@@ -13,8 +13,14 @@ const (
 
 // rightToLeft has the scripts of living languages that are written from the right, by ISO 15924 code.
 var rightToLeft = map[string]*unicode.RangeTable{
-	"Adlm": unicode.Adlam, "Arab": unicode.Arabic, "Hebr": unicode.Hebrew, "Mand": unicode.Mandaic, "Nkoo": unicode.Nko,
-	"Rohg": unicode.Hanifi_Rohingya, "Syrc": unicode.Syriac, "Thaa": unicode.Thaana,
+	"Adlm": unicode.Adlam,
+	"Arab": unicode.Arabic,
+	"Hebr": unicode.Hebrew,
+	"Mand": unicode.Mandaic,
+	"Nkoo": unicode.Nko,
+	"Rohg": unicode.Hanifi_Rohingya,
+	"Syrc": unicode.Syriac,
+	"Thaa": unicode.Thaana,
 }
 
 func scriptOf(tag string) string {

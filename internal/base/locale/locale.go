@@ -69,7 +69,16 @@ func Nearest(wanted string, available []string) int {
 	return best
 }
 
-var aliases = map[string]string{"nb": "no", "nn": "no", "iw": "he", "in": "id", "tl": "fil", "ji": "yi", "mo": "ro", "sh": "sr"}
+var aliases = map[string]string{
+	"nb": "no",
+	"nn": "no",
+	"iw": "he",
+	"in": "id",
+	"tl": "fil",
+	"ji": "yi",
+	"mo": "ro",
+	"sh": "sr",
+}
 
 // spokenAs gives one value to all the codes of a language, such as he, iw and heb.
 func spokenAs(tag string) string {

@@ -11,7 +11,8 @@ import (
 // Page is the words of a web page, and the attributes of its html element.
 type Page struct {
 	Words
-	Lang, Dir string
+	Lang string
+	Dir  string
 }
 
 // Page chooses by the user's stored locale, then by the Accept-Language header, and then by the default locale.

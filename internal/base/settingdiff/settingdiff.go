@@ -108,7 +108,10 @@ func (k Kind) compareLists(path string, old, next reflect.Value) (lost []string)
 	}
 	for _, v := range gone {
 		channel, ok := channelOf(v)
-		i := slices.IndexFunc(added, func(a reflect.Value) bool { other, _ := channelOf(a); return ok && other == channel })
+		i := slices.IndexFunc(added, func(a reflect.Value) bool {
+			other, _ := channelOf(a)
+			return ok && other == channel
+		})
 		if i < 0 {
 			lost = append(lost, path+": "+format(v))
 			continue

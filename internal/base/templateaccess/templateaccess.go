@@ -47,13 +47,19 @@ func SourceOf(set Set) *Source { return set.sampleSource() }
 
 // Job has the fields of a notifyq.Delivery that rendering reads.
 type Job struct {
-	Channel, User, Category, TimeZone, Link, DigestKey string
-	PolicyZone                                         string
-	Essential, IsDigest                                bool
-	FirstAttemptAt                                     time.Time
-	Payload                                            []byte
-	Unread                                             func() (int, error) // called at most once
-	ChosenTitle                                        *string             // see store.Rendering
+	Channel        string
+	User           string
+	Category       string
+	TimeZone       string
+	Link           string
+	DigestKey      string
+	PolicyZone     string
+	Essential      bool
+	IsDigest       bool
+	FirstAttemptAt time.Time
+	Payload        []byte
+	Unread         func() (int, error) // called at most once
+	ChosenTitle    *string             // see store.Rendering
 
 	UsedZone bool // set by Display if the message has a time
 }
@@ -64,12 +70,15 @@ func Display(s *Source, j *Job) (payload []byte, version string, err error) { re
 
 // Item is a notice's message for one user and channel.
 type Item struct {
-	Channel, Tenant, TimeZone string
-	PolicyZone                string // for an inbox item, which no worker renders
-	Sensitive, InDigest       bool
-	Chosen                    bool // it is an error if the message could not join a digest that its user has chosen
-	Untranslated              bool // it gets the default language, but still its reader's formats
-	Payload                   []byte
+	Channel      string
+	Tenant       string
+	TimeZone     string
+	PolicyZone   string // for an inbox item, which no worker renders
+	Sensitive    bool
+	InDigest     bool
+	Chosen       bool // it is an error if the message could not join a digest that its user has chosen
+	Untranslated bool // it gets the default language, but still its reader's formats
+	Payload      []byte
 }
 
 // RenderItem is like the Render method of set, but a template that fails gives a *content.RenderError.

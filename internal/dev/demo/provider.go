@@ -69,7 +69,11 @@ func NewProvider(pool *pgxpool.Pool, cfg ProviderConfig) (*Provider, error) {
 		return nil, errors.New("the failure rate must be between 0 and 1")
 	}
 	p := &Provider{
-		pool: pool, failureRate: cfg.FailureRate, logger: cfg.Logger, random: rand.Float64, sql: renderProvider(cfg.Schema),
+		pool:        pool,
+		failureRate: cfg.FailureRate,
+		logger:      cfg.Logger,
+		random:      rand.Float64,
+		sql:         renderProvider(cfg.Schema),
 	}
 	if p.logger == nil {
 		p.logger = slog.New(slog.DiscardHandler)
@@ -157,7 +161,9 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 }
 
 var formats = map[notifyq.Channel]members.Format{
-	notifyq.ChannelEmail: members.Email, notifyq.ChannelSMS: members.Text, notifyq.ChannelPush: members.Push,
+	notifyq.ChannelEmail: members.Email,
+	notifyq.ChannelSMS:   members.Text,
+	notifyq.ChannelPush:  members.Push,
 }
 
 // warning returns a real provider's warning if a member is misspelled. Other members may be meant for the HTTP provider,

@@ -68,7 +68,13 @@ func NewReceiver(pool *pgxpool.Pool, cfg ReceiverConfig) (*Receiver, error) {
 	if !schema.ValidName(cfg.Schema) {
 		return nil, &schema.Error{Problem: schema.NameInvalid, Schema: cfg.Schema}
 	}
-	r := &Receiver{pool: pool, logger: cfg.Logger, refuse: cfg.Refuse, sql: render(cfg.Schema), memory: quota.New(httpserver.OwnMemoryBytes)}
+	r := &Receiver{
+		pool:   pool,
+		logger: cfg.Logger,
+		refuse: cfg.Refuse,
+		sql:    render(cfg.Schema),
+		memory: quota.New(httpserver.OwnMemoryBytes),
+	}
 	if r.refuse == nil {
 		r.refuse = writeProblem
 	}
@@ -225,7 +231,9 @@ type problem struct {
 
 func writeProblem(w http.ResponseWriter, _ *http.Request, status int, detail string) {
 	writeJSON(w, "application/problem+json", status, map[string]any{
-		"title": http.StatusText(status), "status": status, "detail": detail,
+		"title":  http.StatusText(status),
+		"status": status,
+		"detail": detail,
 	})
 }
 

@@ -58,7 +58,12 @@ type instance interface {
 }
 
 func newCluster(ctx context.Context, bin string, cfg Config) (*cluster, error) {
-	c := &cluster{bin: serverPath(bin), password: rand.Text(), settings: serverSettings(cfg), pgCtl: cfg.pgCtl || runtime.GOOS == "windows"}
+	c := &cluster{
+		bin:      serverPath(bin),
+		password: rand.Text(),
+		settings: serverSettings(cfg),
+		pgCtl:    cfg.pgCtl || runtime.GOOS == "windows",
+	}
 	if cfg.Fast && !c.pgCtl { // restoring from the cache runs postgres directly
 		return c.create(ctx, cfg.Dir, func(ctx context.Context) error { return c.initializeCached(ctx, cfg.cache) })
 	}

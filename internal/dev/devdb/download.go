@@ -63,7 +63,12 @@ func downloadBinaries(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w; set %s to a directory", err, cacheVariable)
 	}
-	d := download{repository: cmp.Or(os.Getenv(mirrorVariable), mavenCentral), cache: cache, progress: os.Stderr, after: time.After}
+	d := download{
+		repository: cmp.Or(os.Getenv(mirrorVariable), mavenCentral),
+		cache:      cache,
+		progress:   os.Stderr,
+		after:      time.After,
+	}
 	return d.binaries(ctx)
 }
 

@@ -16,7 +16,12 @@ func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 		return nil, ErrNotOurs
 	}
 	primary := s.cluster
-	c := &cluster{bin: primary.bin, password: primary.password, settings: maps.Clone(primary.settings), pgCtl: primary.pgCtl}
+	c := &cluster{
+		bin:      primary.bin,
+		password: primary.password,
+		settings: maps.Clone(primary.settings),
+		pgCtl:    primary.pgCtl,
+	}
 	c, err := c.create(ctx, filepath.Dir(primary.folder.path), func(ctx context.Context) error { return c.copy(ctx, primary, name) })
 	if err != nil {
 		return nil, err

@@ -14,7 +14,8 @@ import (
 
 // account is the user that the server runs as. Nil is the user of this process.
 type account struct {
-	uid, gid int
+	uid int
+	gid int
 }
 
 // serverAccount returns another user if this process runs as root, because PostgreSQL refuses to run as root.

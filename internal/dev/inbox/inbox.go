@@ -64,9 +64,13 @@ func (s summary) Refused() bool { return len(s.Refusals) > 0 && s.Refusals[0].Al
 // Add stores a message, unless the preview already has its key.
 func (in *Inbox) Add(d notifyq.Delivery) {
 	d.Payload = bytes.Clone(d.Payload)
-	added := &entry{Delivery: d, Received: time.Now(), summary: sync.OnceValue(func() summary {
-		return summary{Title: parse(d).title(), Refusals: in.Check(d)}
-	})}
+	added := &entry{
+		Delivery: d,
+		Received: time.Now(),
+		summary: sync.OnceValue(func() summary {
+			return summary{Title: parse(d).title(), Refusals: in.Check(d)}
+		}),
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if slices.ContainsFunc(in.entries, func(e *entry) bool { return e.Key == d.Key }) {

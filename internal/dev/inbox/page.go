@@ -42,7 +42,13 @@ type page struct {
 // downloads one of its files, and list returns only the list, which the page polls. The parameter template previews a
 // template instead, and bell shows <notifyq-inbox>.
 func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	p := page{Entries: in.list(), Console: in.Console, Users: in.Users, Nonce: rand.Text(), HasTemplates: in.Templates.FS != nil}
+	p := page{
+		Entries:      in.list(),
+		Console:      in.Console,
+		Users:        in.Users,
+		Nonce:        rand.Text(),
+		HasTemplates: in.Templates.FS != nil,
+	}
 	h := w.Header()
 	h.Set("Content-Security-Policy", policy+"; script-src 'nonce-"+p.Nonce+"'")
 	h.Set("X-Content-Type-Options", "nosniff")

@@ -119,7 +119,12 @@ func (b *batch) owners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, m
 	jobs, owners := make(map[uuid.UUID]*store.ReportedJob, len(locked)), make(map[uuid.UUID]*store.Owner, len(locked))
 	for i := range locked {
 		j := &locked[i]
-		jobs[j.ID], owners[j.ID] = j, &store.Owner{JobID: j.ID, Tenant: j.Tenant, Channel: j.Channel, Category: j.Category}
+		jobs[j.ID], owners[j.ID] = j, &store.Owner{
+			JobID:    j.ID,
+			Tenant:   j.Tenant,
+			Channel:  j.Channel,
+			Category: j.Category,
+		}
 	}
 	kept, err := b.store.Owners(ctx, b.tx, slices.DeleteFunc(ids, func(id uuid.UUID) bool { return id == uuid.Nil || jobs[id] != nil }))
 	for i := range kept {

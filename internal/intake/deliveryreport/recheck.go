@@ -39,43 +39,53 @@ func (c *recheckCursor) advance(now time.Time, interval time.Duration) {
 func (c Check) Task(db maintenance.Database, _ func()) maintenance.Task {
 	announced := false
 	var cursor recheckCursor
-	return maintenance.Task{Name: "report rechecks", Every: c.Every, Step: func(ctx context.Context) time.Duration {
-		var due store.Rechecks
-		err := db.Call(ctx, func(ctx context.Context) (err error) {
-			if !announced {
-				if err := c.Store.SetRecordEvents(ctx, c.Pool, c.Events); err != nil {
+	return maintenance.Task{
+		Name:  "report rechecks",
+		Every: c.Every,
+		Step: func(ctx context.Context) time.Duration {
+			var due store.Rechecks
+			err := db.Call(ctx, func(ctx context.Context) (err error) {
+				if !announced {
+					if err := c.Store.SetRecordEvents(ctx, c.Pool, c.Events); err != nil {
+						return err
+					}
+					announced = true
+				}
+				if due, err = c.Store.ClaimRechecks(ctx, c.Pool, cursor.from, recheckBatch); err != nil {
 					return err
 				}
-				announced = true
+				if len(due.Reports) < recheckBatch {
+					cursor.advance(due.Now, min(c.Every, recheckRestart))
+				}
+				if len(due.Reports) == 0 {
+					return nil
+				}
+				return c.recheck(ctx, due)
+			})
+			switch {
+			case err != nil:
+				db.Logger.Warn("worker.reports_failed", "error", store.Describe(err))
+			case len(due.Reports) == recheckBatch:
+				return 0
+			case due.Active || len(due.Reports) > 0:
+				return recheckEvery
 			}
-			if due, err = c.Store.ClaimRechecks(ctx, c.Pool, cursor.from, recheckBatch); err != nil {
-				return err
-			}
-			if len(due.Reports) < recheckBatch {
-				cursor.advance(due.Now, min(c.Every, recheckRestart))
-			}
-			if len(due.Reports) == 0 {
-				return nil
-			}
-			return c.recheck(ctx, due)
-		})
-		switch {
-		case err != nil:
-			db.Logger.Warn("worker.reports_failed", "error", store.Describe(err))
-		case len(due.Reports) == recheckBatch:
-			return 0
-		case due.Active || len(due.Reports) > 0:
-			return recheckEvery
-		}
-		return maintenance.Idle
-	}}
+			return maintenance.Idle
+		},
+	}
 }
 
 // recheck settles and matches in one transaction and records the matches in another, to keep Record's lock order.
 func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 	reports := make([]Report, len(due.Reports))
 	for i, r := range due.Reports {
-		reports[i] = Report{Report: r, rematch: r.JobID == uuid.Nil, guessed: r.LikelyTenants, arrivedOn: r.Channel, counted: r.Channel != ""}
+		reports[i] = Report{
+			Report:    r,
+			rematch:   r.JobID == uuid.Nil,
+			guessed:   r.LikelyTenants,
+			arrivedOn: r.Channel,
+			counted:   r.Channel != "",
+		}
 	}
 	var matched []Report
 	var abandoned []*Report

@@ -143,7 +143,12 @@ func (b *batch) countBounces(ctx context.Context) error {
 		if r.job == nil || r.copy || r.Result != Stored || r.Kind != bounced && r.Kind != complained {
 			continue
 		}
-		source := store.Source{Tenant: r.job.Tenant, Channel: r.job.Channel, Group: r.job.Group, Category: r.job.Category}
+		source := store.Source{
+			Tenant:   r.job.Tenant,
+			Channel:  r.job.Channel,
+			Group:    r.job.Group,
+			Category: r.job.Category,
+		}
 		c := counts[source]
 		c.Source = source
 		if r.Kind == bounced {

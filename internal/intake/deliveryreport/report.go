@@ -53,7 +53,9 @@ func (r *Report) proves() bool {
 	return r.Authenticated && r.JobID != uuid.Nil && effects[r.Kind].proof
 }
 
-func (r *Report) disproves() bool { return r.Authenticated && r.JobID != uuid.Nil && r.Kind == dropped }
+func (r *Report) disproves() bool {
+	return r.Authenticated && r.JobID != uuid.Nil && r.Kind == dropped
+}
 
 // isReversible reports whether the report's effect depends on its order among others.
 func (r *Report) isReversible() bool { return effects[r.Kind].opposite != "" }

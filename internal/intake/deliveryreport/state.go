@@ -56,12 +56,24 @@ type eventBody struct {
 
 func (r *Report) event(state string) store.DetailedEvent {
 	e := store.DetailedEvent{
-		EventDetails: r.job.EventDetails, ID: uuid.Must(uuid.NewV7()), Topic: "notification." + state, Key: r.JobID.String(), JobID: r.JobID,
-		RecipientKey: r.job.RecipientKey, Outbox: r.Events,
+		EventDetails: r.job.EventDetails,
+		ID:           uuid.Must(uuid.NewV7()),
+		Topic:        "notification." + state,
+		Key:          r.JobID.String(),
+		JobID:        r.JobID,
+		RecipientKey: r.job.RecipientKey,
+		Outbox:       r.Events,
 	}
 	e.Body, _ = json.Marshal(eventBody{ // these types always encode
-		EventID: e.ID, Type: e.Topic, JobID: r.JobID, DeliveryState: r.job.State, Kind: r.Kind, Copy: r.copy, Provider: r.Provider,
-		Code: r.Code, Timestamp: r.At.UTC().Format("2006-01-02T15:04:05.000Z"),
+		EventID:       e.ID,
+		Type:          e.Topic,
+		JobID:         r.JobID,
+		DeliveryState: r.job.State,
+		Kind:          r.Kind,
+		Copy:          r.copy,
+		Provider:      r.Provider,
+		Code:          r.Code,
+		Timestamp:     r.At.UTC().Format("2006-01-02T15:04:05.000Z"),
 	})
 	return e
 }

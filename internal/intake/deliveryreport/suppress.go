@@ -23,9 +23,18 @@ func (b *batch) suppress(ctx context.Context) error {
 			continue
 		}
 		if reason := effects[r.Kind].lifts; reason != "" {
-			filter := store.SuppressionFilter{Tenant: r.tenant(), Channel: r.Channel, Addresses: []string{r.Address}, Reason: reason}
+			filter := store.SuppressionFilter{
+				Tenant:    r.tenant(),
+				Channel:   r.Channel,
+				Addresses: []string{r.Address},
+				Reason:    reason,
+			}
 			removal := store.Removal{
-				SuppressionFilter: filter, Nationals: address.Nationals(r.Channel, r.Address), Source: source(&r.Report), At: r.At, Event: r.Events,
+				SuppressionFilter: filter,
+				Nationals:         address.Nationals(r.Channel, r.Address),
+				Source:            source(&r.Report),
+				At:                r.At,
+				Event:             r.Events,
 			}
 			if _, err := b.store.RemoveSuppressions(ctx, b.tx, removal); err != nil {
 				return err
@@ -106,8 +115,17 @@ func (r *Report) onArrival() *Report {
 // suppressions returns the report's entries. Their scope is the narrowest that is known to include the message.
 func (r *Report) suppressions(reason string) []store.Suppression {
 	e := store.Suppression{
-		Channel: r.Channel, Address: r.Address, Reason: reason, Provider: r.Provider, Code: r.Code, Source: source(&r.Report),
-		JobID: r.JobID, CreatedAt: r.At, Automatic: true, Event: r.Events, Erased: r.purged || r.job != nil && r.job.Erased,
+		Channel:   r.Channel,
+		Address:   r.Address,
+		Reason:    reason,
+		Provider:  r.Provider,
+		Code:      r.Code,
+		Source:    source(&r.Report),
+		JobID:     r.JobID,
+		CreatedAt: r.At,
+		Automatic: true,
+		Event:     r.Events,
+		Erased:    r.purged || r.job != nil && r.job.Erased,
 	}
 	if e.Undeliverable() && r.SuppressFor > 0 {
 		e.ExpiresAt = r.ReceivedAt.Add(r.SuppressFor)

@@ -31,7 +31,9 @@ type Expander struct {
 }
 
 // New returns an Expander for s.
-func New(s *store.Store) *Expander { return &Expander{store: s, memory: semaphore.NewWeighted(budget)} }
+func New(s *store.Store) *Expander {
+	return &Expander{store: s, memory: semaphore.NewWeighted(budget)}
+}
 
 // Reader expands the jobs of one batch. The caller must close it.
 type Reader struct {

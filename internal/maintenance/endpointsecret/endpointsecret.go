@@ -74,16 +74,20 @@ func ReencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task
 		}
 		return nil
 	}
-	return maintenance.Task{Name: "re-encryption", Every: 5 * time.Minute, Step: func(ctx context.Context) time.Duration {
-		switch err := db.Call(ctx, batch); {
-		case err != nil && ctx.Err() == nil:
-			db.Logger.Warn("webhook.reencrypt_failed", "error", store.Describe(err))
-			return 10 * time.Second
-		case last.ID != "":
-			return 0
-		}
-		return maintenance.Idle
-	}}
+	return maintenance.Task{
+		Name:  "re-encryption",
+		Every: 5 * time.Minute,
+		Step: func(ctx context.Context) time.Duration {
+			switch err := db.Call(ctx, batch); {
+			case err != nil && ctx.Err() == nil:
+				db.Logger.Warn("webhook.reencrypt_failed", "error", store.Describe(err))
+				return 10 * time.Second
+			case last.ID != "":
+				return 0
+			}
+			return maintenance.Idle
+		},
+	}
 }
 
 // reencryptStored locks the row and reads it again, so that it cannot undo a concurrent rotation.
@@ -101,12 +105,16 @@ func reencryptStored(ctx context.Context, db maintenance.Database, keys *keyring
 // error, they are retried when their backoff ends.
 func RetryTask(db maintenance.Database) maintenance.Task {
 	done := false
-	return maintenance.Task{Name: "unreadable secrets", Every: time.Hour, Step: func(ctx context.Context) time.Duration {
-		if !done {
-			done = db.Call(ctx, func(ctx context.Context) error {
-				return store.InTx(ctx, db.Pool, func(q store.Querier) error { return db.Store.RetryUnreadable(ctx, q, "") })
-			}) == nil
-		}
-		return maintenance.Idle
-	}}
+	return maintenance.Task{
+		Name:  "unreadable secrets",
+		Every: time.Hour,
+		Step: func(ctx context.Context) time.Duration {
+			if !done {
+				done = db.Call(ctx, func(ctx context.Context) error {
+					return store.InTx(ctx, db.Pool, func(q store.Querier) error { return db.Store.RetryUnreadable(ctx, q, "") })
+				}) == nil
+			}
+			return maintenance.Idle
+		},
+	}
 }

@@ -29,10 +29,11 @@ type Config struct {
 	// Call runs a background database call.
 	Call func(ctx context.Context, call func(ctx context.Context) error) error
 
-	Name, Version string
-	Channels      []string
-	Hooks         store.Hooks
-	Settings      []registration.Setting
+	Name     string
+	Version  string
+	Channels []string
+	Hooks    store.Hooks
+	Settings []registration.Setting
 	// OpenCircuits returns the channels whose circuits are open on this worker.
 	OpenCircuits func() []store.OpenCircuit
 	// Claimed returns the number of jobs claimed so far.
@@ -149,9 +150,16 @@ func (e *Entry) complain(ctx context.Context, err error, failures int) {
 
 func (e *Entry) row() store.WorkerRow {
 	return store.WorkerRow{
-		ID: e.id, LockKey: e.lockKey, Beats: e.held.Load() == 0, Draining: e.draining.Load(),
-		Name: e.cfg.Name, Version: e.cfg.Version, Channels: e.cfg.Channels, OpenCircuits: e.cfg.OpenCircuits(), Settings: e.cfg.Settings,
-		Hooks: e.cfg.Hooks,
+		ID:           e.id,
+		LockKey:      e.lockKey,
+		Beats:        e.held.Load() == 0,
+		Draining:     e.draining.Load(),
+		Name:         e.cfg.Name,
+		Version:      e.cfg.Version,
+		Channels:     e.cfg.Channels,
+		OpenCircuits: e.cfg.OpenCircuits(),
+		Settings:     e.cfg.Settings,
+		Hooks:        e.cfg.Hooks,
 	}
 }
 

@@ -23,7 +23,11 @@ const (
 
 // Policy is how long each kind of row is kept. Zero keeps it forever.
 type Policy struct {
-	Jobs, Events, ParkedEvents, Reservations, Audit time.Duration
+	Jobs         time.Duration
+	Events       time.Duration
+	ParkedEvents time.Duration
+	Reservations time.Duration
+	Audit        time.Duration
 	// Archive, if set, receives jobs in the transaction that deletes them, which runs under ArchiveCall.
 	Archive     func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
 	ArchiveCall maintenance.Call

@@ -67,9 +67,10 @@ type scopeState struct {
 // Call is a provider call.
 type Call struct {
 	Traits
-	Job            uuid.UUID
-	Priority       int
-	Started, Ended time.Time
+	Job      uuid.UUID
+	Priority int
+	Started  time.Time
+	Ended    time.Time
 }
 
 func (c *Call) key() int64 { return int64(binary.BigEndian.Uint64(c.Job[8:])) }
@@ -184,7 +185,14 @@ type Event struct {
 
 func (b *Breaker) emit(change Change, s *scopeState, cooldown time.Duration) {
 	k := &s.circuit
-	b.events = append(b.events, Event{Change: change, Kind: s.Kind, Wide: k.wide, Cause: k.cause, Job: k.job, Cooldown: cooldown})
+	b.events = append(b.events, Event{
+		Change:   change,
+		Kind:     s.Kind,
+		Wide:     k.wide,
+		Cause:    k.cause,
+		Job:      k.job,
+		Cooldown: cooldown,
+	})
 }
 
 // Events returns the events since the last call.

@@ -347,10 +347,14 @@ const minDistinct = 3
 
 // evidence is a run of bad calls in one scope.
 type evidence struct {
-	calls                              int
-	since, last                        time.Time
-	priority                           int // the highest among them
-	jobs, recipients, targets, tenants distinct
+	calls      int
+	since      time.Time
+	last       time.Time
+	priority   int // the highest among them
+	jobs       distinct
+	recipients distinct
+	targets    distinct
+	tenants    distinct
 }
 
 func (e *evidence) add(c *Call) {

@@ -27,11 +27,14 @@ const (
 
 // sharing is the state of one circuit in that protocol.
 type sharing struct {
-	published, dirty, confirmed bool
-	aloneUntil                  time.Time
-	probeAt                     time.Time
-	cooldowns, reported         int
-	probedAt                    time.Time
+	published  bool
+	dirty      bool
+	confirmed  bool
+	aloneUntil time.Time
+	probeAt    time.Time
+	cooldowns  int
+	reported   int
+	probedAt   time.Time
 }
 
 func (s *sharing) alone(now time.Time) bool { return now.Before(s.aloneUntil) }
@@ -98,7 +101,12 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 	for _, s := range b.restricted {
 		if t := &s.throttle; t.active() && t.refusedAt.After(t.publishedAt) && now.Sub(t.publishedAt) >= reportRateEvery {
 			t.publishedAt = now
-			c.Opened = append(c.Opened, store.Hold{Scope: s.Scope, Cause: string(Throttled), Job: t.job, ExpiresIn: reportRateFor})
+			c.Opened = append(c.Opened, store.Hold{
+				Scope:     s.Scope,
+				Cause:     string(Throttled),
+				Job:       t.job,
+				ExpiresIn: reportRateFor,
+			})
 		}
 		k := &s.circuit
 		if !k.open {
@@ -109,7 +117,15 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 		if waiting && k.idleAt.Sub(now) < idleAfter/2 {
 			k.idleAt, k.dirty = now.Add(idleAfter), true
 		}
-		h := store.Hold{Scope: s.Scope, Open: true, Wide: k.wide, Cause: string(k.cause), Job: k.job, ProbeIn: k.waitEnd.Sub(now), ExpiresIn: k.idleAt.Sub(now)}
+		h := store.Hold{
+			Scope:     s.Scope,
+			Open:      true,
+			Wide:      k.wide,
+			Cause:     string(k.cause),
+			Job:       k.job,
+			ProbeIn:   k.waitEnd.Sub(now),
+			ExpiresIn: k.idleAt.Sub(now),
+		}
 		switch {
 		case !k.published && !k.alone(now):
 			h.RetryIn = b.cooldown(k)

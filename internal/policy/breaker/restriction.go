@@ -87,16 +87,24 @@ func (b *Breaker) NextStart(now time.Time) (at time.Time) {
 
 // Budget hands out the starts that restricted scopes allow in the near future.
 type Budget struct {
-	b             *Breaker
-	now           time.Time
-	horizon       time.Duration
-	left, perCall int
-	used          map[*scopeState]int
+	b       *Breaker
+	now     time.Time
+	horizon time.Duration
+	left    int
+	perCall int
+	used    map[*scopeState]int
 }
 
 // Budget returns the budget for the time from now to now+horizon, in which at most so many calls of perCall jobs start.
 func (b *Breaker) Budget(now time.Time, horizon time.Duration, calls, perCall int) *Budget {
-	return &Budget{b: b, now: now, horizon: horizon, left: calls * perCall, perCall: perCall, used: make(map[*scopeState]int)}
+	return &Budget{
+		b:       b,
+		now:     now,
+		horizon: horizon,
+		left:    calls * perCall,
+		perCall: perCall,
+		used:    make(map[*scopeState]int),
+	}
 }
 
 // Left returns how many starts remain for t.

@@ -78,7 +78,12 @@ func (t Traits) Scopes(yield func(store.Scope) bool) {
 func (t Traits) scope(kind store.ScopeKind) (store.Scope, bool) {
 	switch kind {
 	case store.ScopeRecipient:
-		return store.Scope{Kind: kind, Tenant: t.Tenant, Destination: t.Destination, Recipient: t.Recipient}, t.Recipient != 0
+		return store.Scope{
+			Kind:        kind,
+			Tenant:      t.Tenant,
+			Destination: t.Destination,
+			Recipient:   t.Recipient,
+		}, t.Recipient != 0
 	case store.ScopeRoute:
 		return store.Scope{Kind: kind, Tenant: t.Tenant, Destination: t.Destination}, t.Destination != ""
 	case store.ScopeDestination:

@@ -38,7 +38,9 @@ type slowness struct {
 	slow        bool
 }
 
-func (s *slowness) applies(isHigh bool) bool { return s.slow && (!isHigh || s.calls.priority == high) }
+func (s *slowness) applies(isHigh bool) bool {
+	return s.slow && (!isHigh || s.calls.priority == high)
+}
 
 func (s *slowness) expire(now time.Time) {
 	if s.slow && now.Sub(s.calls.last) > forgetSlowAfter {

@@ -18,7 +18,8 @@ type successes struct {
 
 type success struct {
 	Traits
-	started, ended time.Time
+	started time.Time
+	ended   time.Time
 }
 
 type tenantHealth struct {
@@ -97,7 +98,11 @@ type timeouts struct {
 }
 
 func (t *timeouts) add(c *Call) {
-	*t = timeouts{last: c.Ended, recipient: c.Recipient, shared: !t.settled(c.Ended) && (t.shared || t.recipient != c.Recipient)}
+	*t = timeouts{
+		last:      c.Ended,
+		recipient: c.Recipient,
+		shared:    !t.settled(c.Ended) && (t.shared || t.recipient != c.Recipient),
+	}
 }
 
 func (t *timeouts) settled(now time.Time) bool { return now.Sub(t.last) >= settledAfter }

@@ -188,13 +188,14 @@ func (b *Breaker) charge(charged *scopeState, c *Call, f *Failure) {
 // adaptiveRate finds the rate that a provider accepts, by additive increase and multiplicative decrease. That also gives
 // workers equal shares without any coordination.
 type adaptiveRate struct {
-	rate              float64 // starts per second; 0: no limit
-	step              float64 // increase per second
-	slowStart         bool    // the first estimate may be far too low, so the rate doubles until the next refusal
-	lowered           time.Time
-	raised            time.Time
-	second            time.Time // start of the current second
-	previous, current responses
+	rate      float64 // starts per second; 0: no limit
+	step      float64 // increase per second
+	slowStart bool    // the first estimate may be far too low, so the rate doubles until the next refusal
+	lowered   time.Time
+	raised    time.Time
+	second    time.Time // start of the current second
+	previous  responses
+	current   responses
 }
 
 type responses struct{ accepted, refused int }

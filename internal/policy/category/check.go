@@ -66,9 +66,13 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 		return err
 	}
 	type kind struct {
-		tenant, category, channel, zone string
-		needsLink, hasUser              bool
-		quiet                           presend.QuietHours
+		tenant    string
+		category  string
+		channel   string
+		zone      string
+		needsLink bool
+		hasUser   bool
+		quiet     presend.QuietHours
 	}
 	verdicts := make(map[kind]presend.Verdict)
 	for _, j := range jobs {
@@ -91,7 +95,11 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 			}
 			if err != nil {
 				c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
-				v = presend.Verdict{Action: presend.Wait, Reason: p.wait(WaitUnusable, j.Tenant, j.Category), Delay: unusableFor}
+				v = presend.Verdict{
+					Action: presend.Wait,
+					Reason: p.wait(WaitUnusable, j.Tenant, j.Category),
+					Delay:  unusableFor,
+				}
 			}
 			if !v.Until.IsZero() {
 				v.Until = v.Until.Add(-c.Advanced)
@@ -192,12 +200,21 @@ func (p *Policy) verdict(j *store.Claimed, own presend.QuietHours, now time.Time
 		}
 		for _, t := range []time.Time{now, now.Add(margin)} {
 			if opening, reason := openingWith(periods, own, j.Channel, t.In(zone)); opening.After(t) {
-				return presend.Verdict{Action: presend.Wait, Reason: p.wait(reason, j.Tenant, j.Category), Until: opening, Delay: opening.Sub(now)}, nil
+				return presend.Verdict{
+					Action: presend.Wait,
+					Reason: p.wait(reason, j.Tenant, j.Category),
+					Until:  opening,
+					Delay:  opening.Sub(now),
+				}, nil
 			}
 		}
 	}
 	if len(limits) > 0 {
-		v.Quota = &ratelimit.Quota{Category: p.Row.Category, Limits: limits, WaitsFor: p.wait(WaitLimit, j.Tenant, j.Category)}
+		v.Quota = &ratelimit.Quota{
+			Category: p.Row.Category,
+			Limits:   limits,
+			WaitsFor: p.wait(WaitLimit, j.Tenant, j.Category),
+		}
 	}
 	return v, p.Err
 }

@@ -43,7 +43,11 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 		case expiry.At.After(expiry.Now):
 			j.ExpiresIn, j.ExpiresByPolicy = expiry.At.Sub(expiry.ClaimedAt), true
 		default:
-			stale, j.Verdict = append(stale, j.ID), presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: time.Second}
+			stale, j.Verdict = append(stale, j.ID), presend.Verdict{
+				Action: presend.Wait,
+				Reason: store.WaitsForPolicy,
+				Delay:  time.Second,
+			}
 			if j.FallbackFor != uuid.Nil { // its primary's call may still make it unused
 				j.Reason = store.WaitsForFallback
 			}

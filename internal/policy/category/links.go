@@ -39,8 +39,11 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *presend.Job) (string, err
 		c.linkKey.Store(key)
 	}
 	return c.UnsubscribeURL + "/" + key.Seal(optout.Token{
-		JobID: j.ID, AddressHash: key.secret.Hash(c.Canonical(j.Channel, j.Recipient)),
-		Channel: j.Channel, Category: j.Category, Tenant: j.Tenant,
+		JobID:       j.ID,
+		AddressHash: key.secret.Hash(c.Canonical(j.Channel, j.Recipient)),
+		Channel:     j.Channel,
+		Category:    j.Category,
+		Tenant:      j.Tenant,
 	}), nil
 }
 

@@ -153,7 +153,12 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
 		p := inEffect([]store.PolicyKey{other}, similar)[other]
 		reason := store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + store.WarningHintEnd
 		if !p.Essential && (p.Unsubscribe || len(p.Limits)+len(p.QuietHours) > 0 || p.Err != nil) {
-			p.Rules = Rules{Unsubscribe: p.Unsubscribe, Limits: p.Limits, QuietHours: p.QuietHours, TimeZone: p.TimeZone}
+			p.Rules = Rules{
+				Unsubscribe: p.Unsubscribe,
+				Limits:      p.Limits,
+				QuietHours:  p.QuietHours,
+				TimeZone:    p.TimeZone,
+			}
 			return match{p, "only the policy's limits, quiet hours and unsubscribe links applied, " + reason}
 		}
 		m.warning = cmp.Or(m.warning, "no policy applied, "+reason)

@@ -58,7 +58,9 @@ func (p Period) String() string {
 
 func (p *Period) covers(channel string) bool { return p.Channel == "" || p.Channel == channel }
 
-func (p *Period) startsOn(d time.Weekday) bool { return len(p.Days) == 0 || slices.Contains(p.Days, d) }
+func (p *Period) startsOn(d time.Weekday) bool {
+	return len(p.Days) == 0 || slices.Contains(p.Days, d)
+}
 
 // left returns the wall-clock time from t to the end of the period, or 0 if t is outside it.
 func (p *Period) left(t time.Time) time.Duration {

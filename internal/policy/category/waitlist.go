@@ -108,7 +108,11 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *presend.Job, joining ...uuid.UUID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	jobs := r.entry(opening{waitlist: waitlist, at: now.Truncate(idleEvery).UnixMicro(), fromCheck: true}, j.Quota, j.Claimed)
+	jobs := r.entry(opening{
+		waitlist:  waitlist,
+		at:        now.Truncate(idleEvery).UnixMicro(),
+		fromCheck: true,
+	}, j.Quota, j.Claimed)
 	jobs.First = uuid.Max
 	jobs.IDs = append(jobs.IDs, joining...)
 	jobs.changed = true
@@ -124,7 +128,12 @@ func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *ref
 	jobs := r.byOpening[key]
 	if jobs == nil {
 		jobs = &refused{quota: q}
-		jobs.Waitlist = store.Waitlist{Key: key.waitlist, Channel: j.Channel, Priority: j.Priority, Batch: q.MostWithin(refillLead) + spareJobs}
+		jobs.Waitlist = store.Waitlist{
+			Key:      key.waitlist,
+			Channel:  j.Channel,
+			Priority: j.Priority,
+			Batch:    q.MostWithin(refillLead) + spareJobs,
+		}
 		r.byOpening[key] = jobs
 	}
 	jobs.WaitsFor = q.WaitsFor
@@ -189,7 +198,12 @@ func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*presend.Jo
 		case compareIDs(id, j.ID) < 0:
 			passed := *j
 			join := func() { c.refusals.checkSoon(keys[i], now, &passed, passed.ID) }
-			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: j.Quota.WaitsFor, Delay: joinWithin, Recorded: join}
+			j.Verdict = presend.Verdict{
+				Action:   presend.Wait,
+				Reason:   j.Quota.WaitsFor,
+				Delay:    joinWithin,
+				Recorded: join,
+			}
 		case now.Sub(j.NextAttemptAt) > refillLead: // a pause has ended, during which the checks became rare
 			c.refusals.checkSoon(keys[i], now, j)
 		}

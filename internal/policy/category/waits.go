@@ -37,8 +37,10 @@ func revisionOf(p *Policy) string {
 
 // Wait is a decoded value of waits_for.
 type Wait struct {
-	Reason, Tenant, Category string
-	revision                 string
+	Reason   string
+	Tenant   string
+	Category string
+	revision string
 }
 
 func (w Wait) key() store.PolicyKey { return Key(w.Tenant, w.Category) }
@@ -110,38 +112,42 @@ func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 	var sweep Sweep
 	var usedAt, sweptAt time.Time
 	var unfinished bool
-	return maintenance.Task{Name: "policy changes", Every: scanEvery, Step: func(ctx context.Context) time.Duration {
-		if c.used.Swap(false) || sweep.found {
-			usedAt = time.Now()
-		}
-		if time.Since(usedAt) > idleEvery && time.Since(sweptAt) < idleEvery {
-			return maintenance.Idle
-		}
-		var woken, released int
-		next := maintenance.Idle
-		err := db.Call(ctx, func(ctx context.Context) (err error) {
-			if unfinished || time.Since(sweptAt) > scanEvery/2 { // waitlists cause further steps
-				sweptAt = time.Now()
-				woken, err = sweep.Step(ctx, db.Store, db.Pool)
-				unfinished = woken == wakeBatch || sweep.after != ""
+	return maintenance.Task{
+		Name:  "policy changes",
+		Every: scanEvery,
+		Step: func(ctx context.Context) time.Duration {
+			if c.used.Swap(false) || sweep.found {
+				usedAt = time.Now()
 			}
-			if err == nil && (sweep.found || time.Since(usedAt) <= idleEvery) {
-				released, next, err = c.updateWaitlists(ctx, db)
+			if time.Since(usedAt) > idleEvery && time.Since(sweptAt) < idleEvery {
+				return maintenance.Idle
 			}
-			return err
-		})
-		if woken+released > 0 {
-			wake()
-		}
-		switch {
-		case err != nil:
-			db.Logger.Warn("policy.sweep_failed", "error", store.Describe(err))
-			return maintenance.Idle
-		case woken == wakeBatch:
-			return 0
-		case sweep.after != "":
-			return min(next, scanEvery/4)
-		}
-		return next
-	}}
+			var woken, released int
+			next := maintenance.Idle
+			err := db.Call(ctx, func(ctx context.Context) (err error) {
+				if unfinished || time.Since(sweptAt) > scanEvery/2 { // waitlists cause further steps
+					sweptAt = time.Now()
+					woken, err = sweep.Step(ctx, db.Store, db.Pool)
+					unfinished = woken == wakeBatch || sweep.after != ""
+				}
+				if err == nil && (sweep.found || time.Since(usedAt) <= idleEvery) {
+					released, next, err = c.updateWaitlists(ctx, db)
+				}
+				return err
+			})
+			if woken+released > 0 {
+				wake()
+			}
+			switch {
+			case err != nil:
+				db.Logger.Warn("policy.sweep_failed", "error", store.Describe(err))
+				return maintenance.Idle
+			case woken == wakeBatch:
+				return 0
+			case sweep.after != "":
+				return min(next, scanEvery/4)
+			}
+			return next
+		},
+	}
 }

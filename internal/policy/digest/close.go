@@ -212,7 +212,13 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 				return err
 			}
 			job.ID = newID(w.items)
-			w.digest = &store.NewDigest{Job: job, Items: ids, Due: w.place(job.Priority), Reserve: w.admission.Reserve, Use: w.admission.Use}
+			w.digest = &store.NewDigest{
+				Job:     job,
+				Items:   ids,
+				Due:     w.place(job.Priority),
+				Reserve: w.admission.Reserve,
+				Use:     w.admission.Use,
+			}
 			digests = append(digests, w.digest)
 		}
 	}

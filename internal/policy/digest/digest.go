@@ -181,11 +181,22 @@ func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestIte
 func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 	newest := &items[len(items)-1]
 	job := store.NewJob{
-		Options: store.Options{Group: newest.Group, Category: b.Category, DigestKey: b.Key, DigestSize: len(items), User: b.User},
-		Tenant:  b.Tenant, Channel: b.Channel, Recipient: newest.Recipient, RecipientKey: b.RecipientKey,
-		TraceContext: newest.TraceContext, ExpiresAt: newest.ExpiresAt,
-		Key: "digest:" + rand.Text(), Fingerprint: []byte("digest"), // no request matches it
-		LimitsChecked: true, // its items were checked, and it does not add to the backlog
+		Options: store.Options{
+			Group:      newest.Group,
+			Category:   b.Category,
+			DigestKey:  b.Key,
+			DigestSize: len(items),
+			User:       b.User,
+		},
+		Tenant:        b.Tenant,
+		Channel:       b.Channel,
+		Recipient:     newest.Recipient,
+		RecipientKey:  b.RecipientKey,
+		TraceContext:  newest.TraceContext,
+		ExpiresAt:     newest.ExpiresAt,
+		Key:           "digest:" + rand.Text(),
+		Fingerprint:   []byte("digest"), // no request matches it
+		LimitsChecked: true,             // its items were checked, and it does not add to the backlog
 	}
 	for i := range items {
 		item := &items[i]

@@ -35,7 +35,13 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 		key := limits.Key(w.Tenant, w.RecipientKey)
 		locks, readings = append(locks, store.RecipientLock(key)), append(readings, limits.Readings(key)...)
 		requests = append(requests, ratelimit.Request{
-			JobID: w.Item, Key: key, Channel: w.Channel, High: slices.ContainsFunc(w.jobs, isHigh), CanStart: true, Unstarted: true, Quota: w.quota,
+			JobID:     w.Item,
+			Key:       key,
+			Channel:   w.Channel,
+			High:      slices.ContainsFunc(w.jobs, isHigh),
+			CanStart:  true,
+			Unstarted: true,
+			Quota:     w.quota,
 		})
 	}
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
@@ -45,7 +51,13 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 	}
 	for _, r := range requests {
 		// Items store no booking. They are treated as if they had missed one, or newer jobs could book every slot ahead of them.
-		reserved = append(reserved, store.Reservation{JobID: r.JobID, Key: r.Key, Channel: r.Channel, At: now.Add(-time.Minute), Booked: true})
+		reserved = append(reserved, store.Reservation{
+			JobID:   r.JobID,
+			Key:     r.Key,
+			Channel: r.Channel,
+			At:      now.Add(-time.Minute),
+			Booked:  true,
+		})
 	}
 	for i, d := range limits.Decide(now, reserved, requests, usage.Found...) {
 		w := limited[i]
@@ -58,7 +70,12 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 }
 
 func (w *window) waitForSlot() {
-	w.items, w.wait = nil, presend.Verdict{Action: presend.Wait, Reason: store.WaitsForRateLimit, Until: w.admission.At, Delay: w.opensIn}
+	w.items, w.wait = nil, presend.Verdict{
+		Action: presend.Wait,
+		Reason: store.WaitsForRateLimit,
+		Until:  w.admission.At,
+		Delay:  w.opensIn,
+	}
 	if w.admission.OverQuota {
 		w.wait.Reason = w.quota.WaitsFor
 	}
@@ -132,8 +149,9 @@ const (
 // nothing, because a reservation belongs to a claim.
 func (c Check) withinTenantQuotas(ctx context.Context, items []*presend.Job) ([]*presend.Job, error) {
 	type partition struct {
-		tenant, channel string
-		priority        int16
+		tenant   string
+		channel  string
+		priority int16
 	}
 	verdicts := make(map[partition]presend.Verdict)
 	var first error

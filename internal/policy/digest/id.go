@@ -60,7 +60,9 @@ func tailOf(items ...uuid.UUID) []byte {
 	return append([]byte{0x80 | sum[0]&0x3f, sum[1]}, oldest[26:]...)
 }
 
-func sizeOf(id uuid.UUID) int { return (int(binary.BigEndian.Uint16(id[6:])&0xfff)*1000+4095)/4096 + 1 }
+func sizeOf(id uuid.UUID) int {
+	return (int(binary.BigEndian.Uint16(id[6:])&0xfff)*1000+4095)/4096 + 1
+}
 
 // Restorer stores the digests that were built after a backup.
 type Restorer struct {

@@ -182,8 +182,13 @@ func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 	title, text := texts(b.Channel, payloads, english{})
 	newest := membersOf(items[len(items)-1].Payload)
 	p := payload{
-		Subject: title, Title: title, Text: text,
-		From: newest["from"], ReplyTo: newest["replyTo"], Headers: newest["headers"], Subscription: newest["subscription"],
+		Subject:      title,
+		Title:        title,
+		Text:         text,
+		From:         newest["from"],
+		ReplyTo:      newest["replyTo"],
+		Headers:      newest["headers"],
+		Subscription: newest["subscription"],
 	}
 	if p.ReplyTo == nil {
 		p.ReplyTo = newest["reply_to"]

@@ -32,7 +32,9 @@ type Check struct {
 
 // Applies reports whether the job is a fallback, or a primary whose fallback has started. Only a redrive by an earlier
 // release can requeue such a primary.
-func (Check) Applies(job *store.Claimed) bool { return job.Superseded() || job.FallbackFor != uuid.Nil }
+func (Check) Applies(job *store.Claimed) bool {
+	return job.Superseded() || job.FallbackFor != uuid.Nil
+}
 
 // pair is a claimed fallback with what is known about its primary.
 type pair struct {
@@ -187,7 +189,11 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 		quota := *p.Quota
 		quota.Limits = slices.DeleteFunc(slices.Clone(quota.Limits), func(l ratelimit.QuotaLimit) bool { return l.Channel != "" })
 		limited = append(limited, p)
-		requests = append(requests, ratelimit.Request{JobID: p.Primary.ID, Key: none.Key(p.Tenant, p.Primary.RecipientKey), Quota: &quota})
+		requests = append(requests, ratelimit.Request{
+			JobID: p.Primary.ID,
+			Key:   none.Key(p.Tenant, p.Primary.RecipientKey),
+			Quota: &quota,
+		})
 	}
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
 	if len(usage.Readings) == 0 {

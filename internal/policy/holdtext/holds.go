@@ -3,8 +3,15 @@ package holdtext
 
 // Hold is a scope whose circuit is open or whose rate is lowered. The fields match those of notifyq.Hold.
 type Hold struct {
-	Channel, Scope, Tenant, Destination, Provider, Cause string
-	AllTenants, CircuitOpen, FailedOver                  bool
+	Channel     string
+	Scope       string
+	Tenant      string
+	Destination string
+	Provider    string
+	Cause       string
+	AllTenants  bool
+	CircuitOpen bool
+	FailedOver  bool
 }
 
 // Jobs names the held jobs, as in `EMAIL jobs of tenant "acme" to example.com`.

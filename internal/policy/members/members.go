@@ -136,8 +136,9 @@ func isTypo(given, known string) bool {
 }
 
 type ignored struct {
-	misspelled, custom []string
-	unnamed            int
+	misspelled []string
+	custom     []string
+	unnamed    int
 }
 
 func (found *ignored) add(path, name string, value []byte, meant string) {

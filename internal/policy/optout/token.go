@@ -23,9 +23,11 @@ import (
 // Token holds everything that an opt-out needs, so that it works after its job is deleted. Links stay in mailboxes for
 // years, so every release must read this format.
 type Token struct {
-	JobID                     uuid.UUID
-	AddressHash               int64
-	Channel, Category, Tenant string
+	JobID       uuid.UUID
+	AddressHash int64
+	Channel     string
+	Category    string
+	Tenant      string
 }
 
 const (

@@ -220,7 +220,14 @@ func (g *ledger) deferTo(slot int64, a *Request, own *store.Reservation, counts 
 
 func (g *ledger) reserve(a *Request, slot int64, booked bool) Decision {
 	g.insert(a.Channel, entry{slot, a.JobID, booked, a.High})
-	r := &store.Reservation{JobID: a.JobID, Key: a.Key, Channel: a.Channel, At: time.UnixMicro(slot), Booked: booked, High: booked && a.High}
+	r := &store.Reservation{
+		JobID:   a.JobID,
+		Key:     a.Key,
+		Channel: a.Channel,
+		At:      time.UnixMicro(slot),
+		Booked:  booked,
+		High:    booked && a.High,
+	}
 	return Decision{Admitted: !booked, At: r.At, Reserve: r}
 }
 

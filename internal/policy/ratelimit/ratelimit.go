@@ -93,8 +93,11 @@ func New(limits []Limit) *Limits {
 	l := &Limits{}
 	for _, c := range limits {
 		l.rules = append(l.rules, rule{
-			max: c.Max, reserve: c.Reserve, channel: c.Channel,
-			window: (c.Window + windowSlack).Microseconds(), shift: min(c.Window/4, maxShift).Microseconds(),
+			max:     c.Max,
+			reserve: c.Reserve,
+			channel: c.Channel,
+			window:  (c.Window + windowSlack).Microseconds(),
+			shift:   min(c.Window/4, maxShift).Microseconds(),
 		})
 	}
 	return l
@@ -102,16 +105,17 @@ func New(limits []Limit) *Limits {
 
 // Request is an admission request for one job.
 type Request struct {
-	JobID, Key uuid.UUID
-	Partner    uuid.UUID // the job's primary or fallback; the pair counts once against a Quota
-	Channel    string
-	High       bool          // the job may use reserves, and displaces bookings that are not HIGH
-	CanStart   bool          // ready now; otherwise the job takes no slot and is only checked for deferral
-	Unstarted  bool          // no earlier admission led to a delivery
-	Recount    bool          // an earlier admission is too old to reuse, so the job needs a new slot
-	StartsIn   time.Duration // expected time from this request to the start
-	ExpiresIn  time.Duration // 0: never
-	Quota      *Quota        // nil if no category limit applies
+	JobID     uuid.UUID
+	Key       uuid.UUID
+	Partner   uuid.UUID // the job's primary or fallback; the pair counts once against a Quota
+	Channel   string
+	High      bool          // the job may use reserves, and displaces bookings that are not HIGH
+	CanStart  bool          // ready now; otherwise the job takes no slot and is only checked for deferral
+	Unstarted bool          // no earlier admission led to a delivery
+	Recount   bool          // an earlier admission is too old to reuse, so the job needs a new slot
+	StartsIn  time.Duration // expected time from this request to the start
+	ExpiresIn time.Duration // 0: never
+	Quota     *Quota        // nil if no category limit applies
 }
 
 // Decision is the result for one job: start, keep waiting in memory, or defer.
@@ -189,8 +193,13 @@ func (l *Limits) Readings(key uuid.UUID) []store.Reading {
 	readings := make([]store.Reading, len(l.rules))
 	for i, r := range l.rules {
 		readings[i] = store.Reading{
-			Key: key, Channel: r.channel, Window: time.Duration(r.window) * time.Microsecond, Ahead: maxLead,
-			Past: r.max + MaxRequests, Near: r.near(), Last: r.max,
+			Key:     key,
+			Channel: r.channel,
+			Window:  time.Duration(r.window) * time.Microsecond,
+			Ahead:   maxLead,
+			Past:    r.max + MaxRequests,
+			Near:    r.near(),
+			Last:    r.max,
 		}
 	}
 	return readings
@@ -221,7 +230,9 @@ func (l *Limits) LacksReserve(channel, other string) bool {
 	return slices.ContainsFunc(l.rules, func(r rule) bool { return r.reserve == 0 && r.max > 1 && r.counts(channel) && r.counts(other) })
 }
 
-func (r rule) counts(channel string) bool { return r.channel == "" || store.Covers(r.channel, channel) }
+func (r rule) counts(channel string) bool {
+	return r.channel == "" || store.Covers(r.channel, channel)
+}
 
 // Key hashes a tenant and recipient key into a short reservation key that contains no readable address.
 func (l *Limits) Key(tenant, recipientKey string) uuid.UUID {

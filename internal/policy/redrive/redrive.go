@@ -50,7 +50,12 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 			j.RedriveLimited = false // a second check must not book another start
 		}
 		if delay := due[j.ID].Sub(now); delay > burst && (j.ExpiresIn == 0 || delay+lateAfter < j.ExpiresIn) {
-			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForRedrive, Delay: delay, Until: due[j.ID]}
+			j.Verdict = presend.Verdict{
+				Action: presend.Wait,
+				Reason: store.WaitsForRedrive,
+				Delay:  delay,
+				Until:  due[j.ID],
+			}
 		}
 	}
 	return nil

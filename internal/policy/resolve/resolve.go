@@ -70,9 +70,10 @@ type Check struct {
 	Timeout          time.Duration
 	StartedAt        time.Time
 
-	running                   [store.HighPriority + 1]atomic.Int32
-	failedAt                  atomic.Pointer[time.Time]
-	invalidLog, unrenderedLog atomic.Pointer[time.Time]
+	running       [store.HighPriority + 1]atomic.Int32
+	failedAt      atomic.Pointer[time.Time]
+	invalidLog    atomic.Pointer[time.Time]
+	unrenderedLog atomic.Pointer[time.Time]
 }
 
 // Resolve returns the result for each of the jobs, which have a user and the same priority. It returns as soon as ctx is done.
@@ -225,7 +226,13 @@ func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) (targe
 }
 
 func anyAddress(j *store.Claimed) store.DigestBucket {
-	return store.DigestBucket{Tenant: j.Tenant, User: j.User, Channel: j.Channel, Category: j.Category, Key: j.DigestKey}
+	return store.DigestBucket{
+		Tenant:   j.Tenant,
+		User:     j.User,
+		Channel:  j.Channel,
+		Category: j.Category,
+		Key:      j.DigestKey,
+	}
 }
 
 func bucketOf(j *store.Claimed) store.DigestBucket {
@@ -256,7 +263,13 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 		// A removed device's job is cancelled, but it still stands for the user's other devices.
 		if p := &primaries[i]; p.User != "" && (p.Status != store.StatusCancelled || p.SharedFallback != uuid.Nil) {
 			targets = append(targets, newTarget(&store.Claimed{
-				ID: p.ID, Tenant: p.Tenant, Channel: p.Channel, Recipient: p.Recipient, IdempotencyKey: p.Key, Priority: p.Priority, Options: p.Options,
+				ID:             p.ID,
+				Tenant:         p.Tenant,
+				Channel:        p.Channel,
+				Recipient:      p.Recipient,
+				IdempotencyKey: p.Key,
+				Priority:       p.Priority,
+				Options:        p.Options,
 			}, policyOf[p.ID]))
 		}
 	}
@@ -340,11 +353,19 @@ func (c *Check) resultOf(t *Target) presend.Resolution {
 	case j.DigestWindow > 0:
 		return presend.Resolution{TimeZone: r.TimeZone, QuietHours: r.QuietHours}
 	case t.Invalid != "":
-		return presend.Resolution{Verdict: presend.Verdict{Action: presend.Wait, Reason: store.WaitsForResolve, Delay: invalidFor}}
+		return presend.Resolution{Verdict: presend.Verdict{
+			Action: presend.Wait,
+			Reason: store.WaitsForResolve,
+			Delay:  invalidFor,
+		}}
 	case t.Unreachable != "":
 		r.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonUnreachable, Code: t.Unreachable}
 	case r.Recipient != "" && !canMove(j):
-		r.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonUnreachable, Code: store.CodeAddressChanged}
+		r.Verdict = presend.Verdict{
+			Action: presend.Cancel,
+			Reason: store.ReasonUnreachable,
+			Code:   store.CodeAddressChanged,
+		}
 	}
 	return r
 }
@@ -399,7 +420,11 @@ func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) er
 			j.Verdict = r.Verdict
 		case r.Recipient != "":
 			moves = append(moves, store.Move{
-				Job: j.Claimed, Token: j.Token, Recipient: r.Recipient, RecipientKey: r.RecipientKey, From: c.Canonical(j.Channel, j.Recipient),
+				Job:          j.Claimed,
+				Token:        j.Token,
+				Recipient:    r.Recipient,
+				RecipientKey: r.RecipientKey,
+				From:         c.Canonical(j.Channel, j.Recipient),
 			})
 		default:
 			j.SetTimeZone(r.TimeZone)

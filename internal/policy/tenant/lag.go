@@ -13,12 +13,14 @@ import (
 // Wait is how long a partition has waited for its tenant's limits or a budget. If Paused, Quota and Budget are false, it waits
 // for the rate.
 type Wait struct {
-	Tenant, Channel string
-	Paused, Quota   bool
-	Budget          bool
-	QuotaChannel    string // the channel of the full quota
-	ReserveLeft     bool   // the quota still has room for HIGH jobs
-	For             time.Duration
+	Tenant       string
+	Channel      string
+	Paused       bool
+	Quota        bool
+	Budget       bool
+	QuotaChannel string // the channel of the full quota
+	ReserveLeft  bool   // the quota still has room for HIGH jobs
+	For          time.Duration
 }
 
 // ClearHeldLag zeroes the lag of the partitions that wait for their tenant's limits or a budget, and returns their waits instead.

@@ -27,9 +27,10 @@ type Limits struct {
 	Store *store.Store
 	Pool  *pgxpool.Pool
 
-	refreshing         sync.Mutex
-	readAt, reloadedAt time.Time
-	since              time.Time // by the database's clock
+	refreshing sync.Mutex
+	readAt     time.Time
+	reloadedAt time.Time
+	since      time.Time // by the database's clock
 
 	hasBudgets atomic.Bool // saves a lookup for each job until a budget is set
 	defaults   atomic.Pointer[store.TenantLimits]
@@ -96,7 +97,13 @@ func (ls *Limits) Budgets(channel string) *store.TenantLimits {
 
 // Request returns a claim's request under the given limits of its tenant, which may be nil, and whether it needs an admission.
 func (ls *Limits) Request(job *store.Claimed, token uuid.UUID, l *store.TenantLimits) (r Request, needed bool) {
-	r = Request{Claimed: job, Token: token, Limits: cmp.Or(l, &noLimits), Budgets: ls.Budgets(job.Channel), High: job.Priority == store.HighPriority}
+	r = Request{
+		Claimed: job,
+		Token:   token,
+		Limits:  cmp.Or(l, &noLimits),
+		Budgets: ls.Budgets(job.Channel),
+		High:    job.Priority == store.HighPriority,
+	}
 	return r, r.Budgets != nil || Metered(l, job.Channel)
 }
 

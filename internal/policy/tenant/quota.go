@@ -20,10 +20,12 @@ const copiesRecheck = 5 * time.Minute
 
 // Period is the current day or month of a quota.
 type Period struct {
-	Name                  string // "daily" or "monthly"
-	Limit, Sent, Reserved int64
-	HighOnly              int64 // the part of Limit that is kept for HIGH jobs
-	End                   time.Time
+	Name     string // "daily" or "monthly"
+	Limit    int64
+	Sent     int64
+	Reserved int64
+	HighOnly int64 // the part of Limit that is kept for HIGH jobs
+	End      time.Time
 
 	first store.Day
 }
@@ -54,10 +56,22 @@ type quota struct {
 func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *quota {
 	limit, today := use.Limit, store.DayOf(now)
 	first := today.FirstOfMonth()
-	q := &quota{now: now, ample: use.Ample(now), changes: changes, reserved: make(map[uuid.UUID]*store.QuotaReservation), periods: [2]Period{
-		{Name: "monthly", Limit: limit.Monthly, HighOnly: limit.Reserve, first: first, End: first.Start().AddDate(0, 1, 0)},
-		{Name: "daily", Limit: limit.Daily, HighOnly: limit.Reserve, first: today, End: (today + 1).Start()},
-	}}
+	q := &quota{
+		now:      now,
+		ample:    use.Ample(now),
+		changes:  changes,
+		reserved: make(map[uuid.UUID]*store.QuotaReservation),
+		periods: [2]Period{
+			{
+				Name:     "monthly",
+				Limit:    limit.Monthly,
+				HighOnly: limit.Reserve,
+				first:    first,
+				End:      first.Start().AddDate(0, 1, 0),
+			},
+			{Name: "daily", Limit: limit.Daily, HighOnly: limit.Reserve, first: today, End: (today + 1).Start()},
+		},
+	}
 	for day, sent := range use.Sent {
 		q.addSent(day, sent)
 	}
@@ -143,8 +157,16 @@ func (q *quota) postpone(r *Request) (until time.Time, waitsFor string) {
 
 func (q *quota) reserve(r *Request) {
 	next := store.QuotaReservation{
-		QuotaKey: r.quotaKey(), JobID: r.ID, Token: r.Token, Day: store.DayOf(q.now), RedriveCount: r.RedriveCount, Attempt: r.AttemptCount,
-		InFlight: true, ActiveAt: q.now, High: r.High, Copies: r.Copies,
+		QuotaKey:     r.quotaKey(),
+		JobID:        r.ID,
+		Token:        r.Token,
+		Day:          store.DayOf(q.now),
+		RedriveCount: r.RedriveCount,
+		Attempt:      r.AttemptCount,
+		InFlight:     true,
+		ActiveAt:     q.now,
+		High:         r.High,
+		Copies:       r.Copies,
 	}
 	if q.budget {
 		next.Tenant, next.Copies = store.AllTenants, 0

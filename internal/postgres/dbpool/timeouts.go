@@ -33,10 +33,14 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 			return nil, err
 		}
 		timeout := min(minResponseTimeout<<min(silent.Load(), 8), maxResponseTimeout)
-		return &watchedConn{Conn: conn, silent: silent, hangUp: time.AfterFunc(timeout, func() {
-			silent.Add(1)
-			_ = conn.Close()
-		})}, nil
+		return &watchedConn{
+			Conn:   conn,
+			silent: silent,
+			hangUp: time.AfterFunc(timeout, func() {
+				silent.Add(1)
+				_ = conn.Close()
+			}),
+		}, nil
 	}
 }
 

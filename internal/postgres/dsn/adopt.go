@@ -114,7 +114,10 @@ func (a *adopter) encoding(value string) error {
 }
 
 var versionsOfTLS = map[string]uint16{
-	"tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11, "tlsv1.2": tls.VersionTLS12, "tlsv1.3": tls.VersionTLS13,
+	"tlsv1":   tls.VersionTLS10,
+	"tlsv1.1": tls.VersionTLS11,
+	"tlsv1.2": tls.VersionTLS12,
+	"tlsv1.3": tls.VersionTLS13,
 }
 
 // leastTLS sets the minimum TLS version, but never below Go's default.

@@ -47,11 +47,13 @@ type Server struct {
 
 // Reads routes reads between a primary and its standby. It holds no connection.
 type Reads struct {
-	primary, standby             *pgxpool.Pool
-	checksPrimary, checksStandby *dbpool.Background
-	log                          *slog.Logger
-	maxBehind                    time.Duration
-	probe                        store.WALProbe // used only by the running check
+	primary       *pgxpool.Pool
+	standby       *pgxpool.Pool
+	checksPrimary *dbpool.Background
+	checksStandby *dbpool.Background
+	log           *slog.Logger
+	maxBehind     time.Duration
+	probe         store.WALProbe // used only by the running check
 
 	mu          sync.Mutex
 	bound       bound
@@ -65,8 +67,12 @@ type Reads struct {
 // New returns a Reads without querying either server. If standby is nil, all reads use the primary.
 func New(primary, standby *pgxpool.Pool, log *slog.Logger) *Reads {
 	return &Reads{
-		primary: primary, standby: standby, log: log, maxBehind: maxBehind,
-		checksPrimary: dbpool.NewBackground(primary, log), checksStandby: dbpool.NewBackground(standby, log),
+		primary:       primary,
+		standby:       standby,
+		log:           log,
+		maxBehind:     maxBehind,
+		checksPrimary: dbpool.NewBackground(primary, log),
+		checksStandby: dbpool.NewBackground(standby, log),
 	}
 }
 

@@ -39,8 +39,9 @@ func Memory(ctx context.Context, own *quota.Total) *quota.Total {
 
 // BodyError is the response to a body that is too large, too slow or incomplete.
 type BodyError struct {
-	Status       int
-	Code, Detail string
+	Status int
+	Code   string
+	Detail string
 }
 
 func (e *BodyError) Error() string { return e.Detail }
@@ -118,9 +119,10 @@ func read(from io.Reader, announced, keep int64, memory *quota.Part) (body []byt
 // Download is a response body that is streamed. It sets its headers on the first write, so that an earlier error still gets an
 // ordinary error response.
 type Download struct {
-	To              http.ResponseWriter
-	Name, MediaType string
-	started         bool
+	To        http.ResponseWriter
+	Name      string
+	MediaType string
+	started   bool
 }
 
 func (d *Download) Write(b []byte) (int, error) {

@@ -85,6 +85,8 @@ func recoverPanic(logger *slog.Logger, w *Recorder, r *http.Request) {
 	}
 	w.Header().Del("Content-Encoding")
 	WriteProblem(w, r, Problem{
-		Status: http.StatusInternalServerError, Code: CodeInternal, Detail: "An internal error occurred.",
+		Status: http.StatusInternalServerError,
+		Code:   CodeInternal,
+		Detail: "An internal error occurred.",
 	})
 }

@@ -65,6 +65,8 @@ func WriteProblem(w http.ResponseWriter, r *http.Request, p Problem) {
 // NotFound responds with 404.
 func NotFound(w http.ResponseWriter, r *http.Request) {
 	WriteProblem(w, r, Problem{
-		Status: http.StatusNotFound, Code: CodeNotFound, Detail: "No route matches this path.",
+		Status: http.StatusNotFound,
+		Code:   CodeNotFound,
+		Detail: "No route matches this path.",
 	})
 }

@@ -49,7 +49,9 @@ func Routes(mux *http.ServeMux) http.Handler {
 		}
 		w.Header()["Allow"] = refusal.header["Allow"]
 		WriteProblem(w, r, Problem{
-			Status: http.StatusMethodNotAllowed, Code: CodeMethodNotAllowed, Detail: "This path does not support the request method.",
+			Status: http.StatusMethodNotAllowed,
+			Code:   CodeMethodNotAllowed,
+			Detail: "This path does not support the request method.",
 		})
 	})
 }

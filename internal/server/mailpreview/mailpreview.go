@@ -16,10 +16,15 @@ import (
 
 // Mail is an email payload prepared for display. Address lists are separated by commas.
 type Mail struct {
-	Subject, From, ReplyTo, Cc, Bcc string
-	Text, HTML                      string
-	Template                        string // the ID of a vendor-hosted template
-	Attachments                     []message.Attachment
+	Subject     string
+	From        string
+	ReplyTo     string
+	Cc          string
+	Bcc         string
+	Text        string
+	HTML        string
+	Template    string // the ID of a vendor-hosted template
+	Attachments []message.Attachment
 }
 
 // Parse returns an error if payload is not a valid email.
@@ -29,8 +34,14 @@ func Parse(payload json.RawMessage) (Mail, error) {
 		return Mail{}, err
 	}
 	m := Mail{
-		Subject: e.Subject, From: e.From.String(), ReplyTo: join(e.ReplyTo), Cc: join(e.Cc), Bcc: join(e.Bcc),
-		Text: e.Text, HTML: e.HTML, Attachments: e.Attachments,
+		Subject:     e.Subject,
+		From:        e.From.String(),
+		ReplyTo:     join(e.ReplyTo),
+		Cc:          join(e.Cc),
+		Bcc:         join(e.Bcc),
+		Text:        e.Text,
+		HTML:        e.HTML,
+		Attachments: e.Attachments,
 	}
 	if e.Template != nil {
 		m.Template = e.Template.ID

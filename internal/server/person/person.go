@@ -95,8 +95,14 @@ type Choice struct {
 }
 
 var sources = map[string]string{
-	"default": "Default", "essential": "Essential", "api": "Set by the application", "import": "Imported", "token": "Set by the user in the app",
-	"page": "Set on the preference page", "link": "Set with an unsubscribe link", "address": "An address was unsubscribed",
+	"default":   "Default",
+	"essential": "Essential",
+	"api":       "Set by the application",
+	"import":    "Imported",
+	"token":     "Set by the user in the app",
+	"page":      "Set on the preference page",
+	"link":      "Set with an unsubscribe link",
+	"address":   "An address was unsubscribed",
 }
 
 // Origin describes the source of c.

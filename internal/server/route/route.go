@@ -92,8 +92,9 @@ func Hidden(method, path string, handler http.HandlerFunc) Route {
 
 // Parameter describes a query parameter. It cannot be empty or repeated. Serve checks the rest, because Schema only documents it.
 type Parameter struct {
-	Name, Doc string
-	Schema    *huma.Schema
+	Name   string
+	Doc    string
+	Schema *huma.Schema
 }
 
 // Text returns a parameter that is a string.
@@ -133,7 +134,9 @@ const (
 )
 
 // JSON returns a body of type T.
-func JSON[T any](example string) *Body { return &Body{Type: reflect.TypeFor[T](), Example: example} }
+func JSON[T any](example string) *Body {
+	return &Body{Type: reflect.TypeFor[T](), Example: example}
+}
 
 // OptionalJSON returns a body of type T that may be left out.
 func OptionalJSON[T any](example string) *Body {

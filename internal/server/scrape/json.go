@@ -51,13 +51,18 @@ func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Age", strconv.Itoa(int(last.Age().Seconds())))
 	text, _ := json.Marshal(overview{ // numbers and booleans
 		Jobs: jobCounts{
-			Pending: jobs[notifyq.StatusPending], Processing: jobs[notifyq.StatusProcessing], Sent: jobs[notifyq.StatusSent],
-			Failed: jobs[notifyq.StatusFailed], DeadLettered: jobs[notifyq.StatusDeadLettered],
-			Cancelled: jobs[notifyq.StatusCancelled],
+			Pending:      jobs[notifyq.StatusPending],
+			Processing:   jobs[notifyq.StatusProcessing],
+			Sent:         jobs[notifyq.StatusSent],
+			Failed:       jobs[notifyq.StatusFailed],
+			DeadLettered: jobs[notifyq.StatusDeadLettered],
+			Cancelled:    jobs[notifyq.StatusCancelled],
 		},
 		QueueLagSeconds: last.Stats.QueueLag.Seconds(),
 		Webhooks: webhookCounts{
-			Pending: last.Stats.Outbox.Pending, Delivered: last.Stats.Outbox.Published, GivenUp: last.Stats.Outbox.Parked,
+			Pending:   last.Stats.Outbox.Pending,
+			Delivered: last.Stats.Outbox.Published,
+			GivenUp:   last.Stats.Outbox.Parked,
 		},
 		Estimated: last.Stats.Estimated || last.Stats.Outbox.Estimated,
 	})

@@ -41,8 +41,10 @@ func New(cfg metrics.Config) (*Handler, error) {
 		}
 	}
 	return &Handler{
-		Collector: collector, sampler: shared, scrapes: make(chan struct{}, maxScrapes),
-		text: promhttp.HandlerFor(registry, promhttp.HandlerOpts{}), // runs no queries, so it needs no timeout
+		Collector: collector,
+		sampler:   shared,
+		scrapes:   make(chan struct{}, maxScrapes),
+		text:      promhttp.HandlerFor(registry, promhttp.HandlerOpts{}), // runs no queries, so it needs no timeout
 	}, nil
 }
 
@@ -66,6 +68,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func unavailable(w http.ResponseWriter, r *http.Request, detail string) {
 	w.Header().Set("Retry-After", "1")
 	httpserver.WriteProblem(w, r, httpserver.Problem{
-		Status: http.StatusServiceUnavailable, Code: httpserver.CodeUnavailable, Detail: detail,
+		Status: http.StatusServiceUnavailable,
+		Code:   httpserver.CodeUnavailable,
+		Detail: detail,
 	})
 }

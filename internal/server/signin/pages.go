@@ -21,34 +21,44 @@ const policy = "default-src 'none'; style-src 'self'; img-src 'self'; form-actio
 // page is the sign-in form or an error page.
 type page struct {
 	Status        int
-	Title, Text   string
+	Title         string
+	Text          string
 	Form, Invalid bool   // show the form; mark the submitted key as invalid
 	To            string // the page to return to after sign-in
 	Root          string // relative URL of the console's root
 }
 
 var (
-	unreadable  = page{Status: http.StatusBadRequest, Title: "Invalid form data", Text: "Go back and submit the form again."}
+	unreadable = page{
+		Status: http.StatusBadRequest,
+		Title:  "Invalid form data",
+		Text:   "Go back and submit the form again.",
+	}
 	crossOrigin = page{
-		Status: http.StatusForbidden, Title: "Cross-origin request blocked",
-		Text: "If you submitted this form, a proxy may be rewriting the Host header. Configure it to forward the header.",
+		Status: http.StatusForbidden,
+		Title:  "Cross-origin request blocked",
+		Text:   "If you submitted this form, a proxy may be rewriting the Host header. Configure it to forward the header.",
 	}
 	unknownHost = page{
-		Status: http.StatusForbidden, Title: "Host not allowed",
-		Text: "Without API keys, the server accepts requests only for a loopback address or a host name without a dot.",
+		Status: http.StatusForbidden,
+		Title:  "Host not allowed",
+		Text:   "Without API keys, the server accepts requests only for a loopback address or a host name without a dot.",
 	}
 	overQuota = page{
-		Status: http.StatusTooManyRequests, Title: "Too many concurrent requests for your API key",
-		Text: "The limit is shared by every client that uses this key. Try again in a moment, or sign in with your own key.",
+		Status: http.StatusTooManyRequests,
+		Title:  "Too many concurrent requests for your API key",
+		Text:   "The limit is shared by every client that uses this key. Try again in a moment, or sign in with your own key.",
 	}
 	stillSignedIn = page{
-		Status: http.StatusServiceUnavailable, Title: "You are still signed in",
-		Text: "The sign-out could not be recorded. Reload this page to try again.",
+		Status: http.StatusServiceUnavailable,
+		Title:  "You are still signed in",
+		Text:   "The sign-out could not be recorded. Reload this page to try again.",
 	}
 	busy        = page{Status: http.StatusServiceUnavailable, Title: "The server is busy", Text: "Try again in a moment."}
 	unavailable = page{
-		Status: http.StatusServiceUnavailable, Title: "The database is unavailable",
-		Text: "Your access cannot be verified right now. Try again in a moment.",
+		Status: http.StatusServiceUnavailable,
+		Title:  "The database is unavailable",
+		Text:   "Your access cannot be verified right now. Try again in a moment.",
 	}
 )
 

@@ -41,7 +41,9 @@ func (s session) renewed(now time.Time) session {
 	return s
 }
 
-func (s session) renewable(now time.Time) bool { return s.renewed(now).end.Sub(s.end) >= renewAfter }
+func (s session) renewable(now time.Time) bool {
+	return s.renewed(now).end.Sub(s.end) >= renewAfter
+}
 
 // seal encrypts and decrypts cookies with a secret that all processes share.
 type seal struct {
@@ -132,7 +134,11 @@ func (s *seal) decrypt(r *http.Request) (*session, error) {
 func cookie(r *http.Request, value string, maxAge int) *http.Cookie {
 	proto, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Proto"), ",")
 	return &http.Cookie{
-		Name: cookieName, Value: value, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
-		Secure: r.TLS != nil || strings.EqualFold(strings.TrimSpace(proto), "https"),
+		Name:     cookieName,
+		Value:    value,
+		MaxAge:   maxAge,
+		HttpOnly: true,
+		SameSite: http.SameSiteStrictMode,
+		Secure:   r.TLS != nil || strings.EqualFold(strings.TrimSpace(proto), "https"),
 	}
 }

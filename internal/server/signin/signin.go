@@ -127,13 +127,23 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 	key, err := h.cfg.Door.Find(r.Context(), presented)
 	switch {
 	case errors.Is(err, auth.ErrNoKeys):
-		return user{Viewer: console.Viewer{Actor: auth.Anonymous, AllTenants: true, MayOperate: true, MayViewUsers: true}}, auth.RequireLoopback(r)
+		return user{Viewer: console.Viewer{
+			Actor:        auth.Anonymous,
+			AllTenants:   true,
+			MayOperate:   true,
+			MayViewUsers: true,
+		}}, auth.RequireLoopback(r)
 	case err != nil:
 		return user{}, err
 	case !key.Allows(auth.ScopeRead):
 		return user{}, errNoRead
 	}
-	viewer := console.Viewer{Actor: key.Name(), MayOperate: key.Allows(auth.ScopeOperate), Tenant: key.Tenant(), NoReveal: !key.MayReveal()}
+	viewer := console.Viewer{
+		Actor:      key.Name(),
+		MayOperate: key.Allows(auth.ScopeOperate),
+		Tenant:     key.Tenant(),
+		NoReveal:   !key.MayReveal(),
+	}
 	viewer.MayViewUsers = key.Allows(auth.ScopeUsers)
 	viewer.AllTenants = viewer.Tenant == nil
 	return user{viewer, s, key.WholeSystem() && !key.Allows(auth.ScopeTenants)}, nil
@@ -229,7 +239,14 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to string) {
 	s := begin(key, time.Now())
 	v, err := h.userForKey(r, &s, key)
-	again := page{Status: http.StatusUnauthorized, Title: "Sign in", Form: true, To: to, Invalid: true, Text: "This API key is invalid, expired or revoked."}
+	again := page{
+		Status:  http.StatusUnauthorized,
+		Title:   "Sign in",
+		Form:    true,
+		To:      to,
+		Invalid: true,
+		Text:    "This API key is invalid, expired or revoked.",
+	}
 	switch {
 	case errors.Is(err, errNoRead):
 		again.Status, again.Text = http.StatusForbidden, "This API key does not have the read scope."
@@ -277,7 +294,9 @@ func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) b
 }
 
 // refused reports whether err means that the user needs a different key.
-func refused(err error) bool { return errors.Is(err, auth.ErrUnknownKey) || errors.Is(err, errNoRead) }
+func refused(err error) bool {
+	return errors.Is(err, auth.ErrUnknownKey) || errors.Is(err, errNoRead)
+}
 
 // fail renders the page for an error that signing in cannot fix.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {

@@ -16,8 +16,12 @@ const consolePath = "/console"
 // metrics.
 func (h *Handler) addConsole(keys *auth.Door) {
 	console := http.StripPrefix(consolePath, signin.New(signin.Config{
-		Client: h.cfg.Client, Door: keys, Sessions: h.cfg.Console, Share: h.ServePage, RequireReason: h.cfg.RequireReason,
-		Logger: cmp.Or(h.cfg.Logger, slog.New(slog.DiscardHandler)),
+		Client:        h.cfg.Client,
+		Door:          keys,
+		Sessions:      h.cfg.Console,
+		Share:         h.ServePage,
+		RequireReason: h.cfg.RequireReason,
+		Logger:        cmp.Or(h.cfg.Logger, slog.New(slog.DiscardHandler)),
 	}))
 	h.Add(route.Hidden(http.MethodGet, consolePath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "console/") // relative, because a proxy may have stripped a prefix

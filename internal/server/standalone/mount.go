@@ -66,7 +66,14 @@ type (
 // mount adds the routes whose handlers are configured. They need no API key and expose no job data.
 func (h *Handler) mount() {
 	op := func(id, path, summary, description string) huma.Operation {
-		return huma.Operation{OperationID: id, Method: http.MethodGet, Path: path, Summary: summary, Description: description, Tags: []string{"health"}}
+		return huma.Operation{
+			OperationID: id,
+			Method:      http.MethodGet,
+			Path:        path,
+			Summary:     summary,
+			Description: description,
+			Tags:        []string{"health"},
+		}
 	}
 	for _, r := range []route.Route{{
 		Op:        op("get-health", "/health", "Check database connectivity", ""),
@@ -83,12 +90,20 @@ func (h *Handler) mount() {
 	}, {
 		Op: op("get-metrics", "/metrics", "Retrieve metrics",
 			"Returns the Prometheus text format, or a JSON summary if the Accept header prefers application/json."),
-		Successes: []route.Success{{Status: http.StatusOK, Doc: "The metrics", Type: reflect.TypeFor[metricsSummaryBody](), File: route.PlainText}},
-		Problems:  []int{http.StatusServiceUnavailable},
-		Handler:   h.cfg.Metrics,
+		Successes: []route.Success{{
+			Status: http.StatusOK,
+			Doc:    "The metrics",
+			Type:   reflect.TypeFor[metricsSummaryBody](),
+			File:   route.PlainText,
+		}},
+		Problems: []int{http.StatusServiceUnavailable},
+		Handler:  h.cfg.Metrics,
 	}, {
 		Op: huma.Operation{
-			OperationID: "receive-demo-webhook", Method: http.MethodPost, Path: "/webhooks/mock", Summary: "Receive an event (demo)",
+			OperationID: "receive-demo-webhook",
+			Method:      http.MethodPost,
+			Path:        "/webhooks/mock",
+			Summary:     "Receive an event (demo)",
 			Description: "A webhook endpoint for testing. It verifies the signature, stores event IDs and counts duplicate deliveries.",
 			Tags:        []string{"webhooks"},
 		},

@@ -40,13 +40,20 @@ const reportScheme = "reportToken"
 // addReports mounts the vendors' webhooks, which use their own authentication instead of API keys.
 func (h *Handler) addReports() {
 	r := reportsRoute(huma.Operation{
-		OperationID: "receive-reports", Path: "/reports/{provider}", Summary: "Receive delivery reports",
+		OperationID: "receive-reports",
+		Path:        "/reports/{provider}",
+		Summary:     "Receive delivery reports",
 		Description: "The body and its authentication follow the vendor's webhook format. Twilio gets empty TwiML instead of JSON. " +
 			"The providers generic and smtp are described under their own paths.",
 		Parameters: []*huma.Param{{
-			Name: "provider", In: "path", Required: true, Description: "The source of the reports", Example: "ses",
+			Name:        "provider",
+			In:          "path",
+			Required:    true,
+			Description: "The source of the reports",
+			Example:     "ses",
 			Schema: &huma.Schema{
-				Type: huma.TypeString, Enum: []any{"ses", "resend", "sendgrid", "postmark", "mailgun", "twilio", "vonage", "smtp", "generic"},
+				Type: huma.TypeString,
+				Enum: []any{"ses", "resend", "sendgrid", "postmark", "mailgun", "twilio", "vonage", "smtp", "generic"},
 			},
 		}},
 	})
@@ -62,7 +69,9 @@ func (h *Handler) addReports() {
 func (h *Handler) documentOwnReports() {
 	document := h.OpenAPI()
 	document.Components.SecuritySchemes[reportScheme] = &huma.SecurityScheme{
-		Type: "http", Scheme: "bearer", Description: "A token from the provider's REPORTS_* setting. It is not an API key.",
+		Type:        "http",
+		Scheme:      "bearer",
+		Description: "A token from the provider's REPORTS_* setting. It is not an API key.",
 	}
 	security := []map[string][]string{{reportScheme: {}}}
 	report := document.Components.Schemas.Schema(reflect.TypeFor[genericReportBody](), true, "")
@@ -71,19 +80,31 @@ func (h *Handler) documentOwnReports() {
 		OneOf:       []*huma.Schema{report, {Type: huma.TypeArray, Items: report, MaxItems: new(10_000)}},
 	}
 	h.Add(reportsRoute(huma.Operation{
-		OperationID: "receive-generic-reports", Path: "/reports/generic", Summary: "Receive reports from a custom provider",
-		Description: "Stores all reports or none.", Security: security,
-		RequestBody: &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{"application/json": {
-			Schema:  &huma.Schema{Ref: "#/components/schemas/GenericReports"},
-			Example: json.RawMessage(`{"kind": "bounced", "jobId": "01990000-0000-7000-8000-000000000001", "eventId": "e-17", "code": "5.1.1"}`),
-		}}},
+		OperationID: "receive-generic-reports",
+		Path:        "/reports/generic",
+		Summary:     "Receive reports from a custom provider",
+		Description: "Stores all reports or none.",
+		Security:    security,
+		RequestBody: &huma.RequestBody{
+			Required: true,
+			Content: map[string]*huma.MediaType{"application/json": {
+				Schema:  &huma.Schema{Ref: "#/components/schemas/GenericReports"},
+				Example: json.RawMessage(`{"kind": "bounced", "jobId": "01990000-0000-7000-8000-000000000001", "eventId": "e-17", "code": "5.1.1"}`),
+			}},
+		},
 	}))
 	h.Add(reportsRoute(huma.Operation{
-		OperationID: "receive-report-mail", Path: "/reports/smtp", Summary: "Receive a bounce or complaint mail",
-		Description: "The body is one raw email message. Other mail, such as an automatic reply, is skipped.", Security: security,
-		RequestBody: &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{
-			"message/rfc822": {Schema: &huma.Schema{Type: huma.TypeString}},
-		}},
+		OperationID: "receive-report-mail",
+		Path:        "/reports/smtp",
+		Summary:     "Receive a bounce or complaint mail",
+		Description: "The body is one raw email message. Other mail, such as an automatic reply, is skipped.",
+		Security:    security,
+		RequestBody: &huma.RequestBody{
+			Required: true,
+			Content: map[string]*huma.MediaType{
+				"message/rfc822": {Schema: &huma.Schema{Type: huma.TypeString}},
+			},
+		},
 	}))
 }
 

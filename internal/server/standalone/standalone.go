@@ -95,8 +95,12 @@ func New(cfg Config) (*Handler, error) {
 func Patterns() ([]string, error) {
 	unused := http.NotFoundHandler()
 	h, err := New(Config{
-		Config: httpapi.Config{Client: new(notifyq.Client)}, // never called
-		Docs:   true, Health: unused, Metrics: unused, Demo: unused, Reports: unused,
+		Config:  httpapi.Config{Client: new(notifyq.Client)}, // never called
+		Docs:    true,
+		Health:  unused,
+		Metrics: unused,
+		Demo:    unused,
+		Reports: unused,
 		Console: new(store.ConsoleSessions),
 	})
 	if err != nil {

@@ -13,7 +13,11 @@ const UnsubscribePath = "/unsubscribe"
 // addUnsubscribe does not depend on any setting, because links that were already sent must keep working. Like the console,
 // the routes serve HTML and are not in the OpenAPI document.
 func (h *Handler) addUnsubscribe() {
-	page := unsubscribe.Handler(h.cfg.Client, unsubscribe.Options{Logger: h.cfg.Logger, Templates: h.cfg.Templates, SenderName: h.cfg.SenderName})
+	page := unsubscribe.Handler(h.cfg.Client, unsubscribe.Options{
+		Logger:     h.cfg.Logger,
+		Templates:  h.cfg.Templates,
+		SenderName: h.cfg.SenderName,
+	})
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
 		h.Add(route.Hidden(method, UnsubscribePath+"/{token}", page.ServeHTTP))
 	}

@@ -177,8 +177,13 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 
 // preconditions must hold before the version can be read. Reading the catalogs needs no privilege on the schema.
 type preconditions struct {
-	encoding, clientEncoding, role               string
-	schemaExists, mayUse, versionExists, mayRead bool
+	encoding       string
+	clientEncoding string
+	role           string
+	schemaExists   bool
+	mayUse         bool
+	versionExists  bool
+	mayRead        bool
 }
 
 func lookUp(ctx context.Context, db Querier, name string) (p preconditions, err error) {

@@ -43,7 +43,10 @@ func notifyCalls(o options) []measurement {
 	}
 	return []measurement{
 		{
-			name: "notices", what: "POST /notices for 1,000 users", figure: "ms", least: true,
+			name:       "notices",
+			what:       "POST /notices for 1,000 users",
+			figure:     "ms",
+			least:      true,
 			contenders: []contender{{"200 articles", articles}, {"1 MB PDF", pdf}},
 			targets: []target{
 				{figure: "ms", atMost: 1000},
@@ -53,7 +56,10 @@ func notifyCalls(o options) []measurement {
 			},
 		},
 		{
-			name: "notify", what: "Notify for one user with a tenant and an inbox, in the caller's transaction", figure: "ms", least: true,
+			name:       "notify",
+			what:       "Notify for one user with a tenant and an inbox, in the caller's transaction",
+			figure:     "ms",
+			least:      true,
 			contenders: calls,
 			targets:    []target{{figure: "round trips", atMost: 3}, {of: "database/sql", figure: "round trips", atMost: 7}},
 		},
@@ -70,12 +76,15 @@ func measureNotices(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer a.pool.Close()
-	handler, err := api.New(api.Config{Users: a.people, Config: httpapi.Config{
-		Client: a.client,
-		Authenticate: func(*http.Request) (httpapi.Identity, error) {
-			return httpapi.Identity{Actor: "bench", Scopes: []httpapi.Scope{httpapi.ScopeSchedule}}, nil
+	handler, err := api.New(api.Config{
+		Users: a.people,
+		Config: httpapi.Config{
+			Client: a.client,
+			Authenticate: func(*http.Request) (httpapi.Identity, error) {
+				return httpapi.Identity{Actor: "bench", Scopes: []httpapi.Scope{httpapi.ScopeSchedule}}, nil
+			},
 		},
-	}})
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +106,11 @@ func measureNotices(ctx context.Context, t task) (figures, error) {
 		}
 	}
 	stopProfile()
-	out := figures{"ms": median(took), "max ms": slices.Max(took), unavailable: 100 * float64(len(took)-stored) / float64(len(took))}
+	out := figures{
+		"ms":        median(took),
+		"max ms":    slices.Max(took),
+		unavailable: 100 * float64(len(took)-stored) / float64(len(took)),
+	}
 	if stored < len(took) { // a request that timed out may have been stored
 		return out, nil
 	}

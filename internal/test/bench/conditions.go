@@ -25,8 +25,13 @@ type conditions struct {
 
 func (b *bench) conditions(ctx context.Context) (conditions, error) {
 	at := conditions{
-		Date: time.Now().UTC().Format("2006-01-02"), CPU: field("/proc/cpuinfo", "model name"), Cores: runtime.NumCPU(),
-		Load: firstWord("/proc/loadavg"), Go: runtime.Version(), Settings: make(map[string]string), Rounds: b.rounds,
+		Date:     time.Now().UTC().Format("2006-01-02"),
+		CPU:      field("/proc/cpuinfo", "model name"),
+		Cores:    runtime.NumCPU(),
+		Load:     firstWord("/proc/loadavg"),
+		Go:       runtime.Version(),
+		Settings: make(map[string]string),
+		Rounds:   b.rounds,
 	}
 	conn, err := pgx.Connect(ctx, b.server.URL())
 	if err != nil {
@@ -43,7 +48,10 @@ func (b *bench) conditions(ctx context.Context) (conditions, error) {
 		return at, err
 	}
 	var name, value string
-	_, err = pgx.ForEachRow(rows, []any{&name, &value}, func() error { at.Settings[name] = value; return nil })
+	_, err = pgx.ForEachRow(rows, []any{&name, &value}, func() error {
+		at.Settings[name] = value
+		return nil
+	})
 	return at, err
 }
 

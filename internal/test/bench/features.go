@@ -65,21 +65,37 @@ func clientFeatures() []feature {
 	return []feature{
 		{name: "ValidateRecipient", client: validateRecipients},
 		{name: "Validate", readsContent: true, client: func(cfg *notifyq.ClientConfig) { cfg.Validate = accept }},
-		{name: "ValidateSender", client: func(cfg *notifyq.ClientConfig) {
-			cfg.ValidateSender = func(notifyq.Notification, []string) error { return nil }
-		}},
+		{
+			name: "ValidateSender",
+			client: func(cfg *notifyq.ClientConfig) {
+				cfg.ValidateSender = func(notifyq.Notification, []string) error { return nil }
+			},
+		},
 		{name: "smtp.Check", client: payloads(smtp.Check)},
-		{name: "own Payloads", readsContent: true, client: payloads(func(payload json.RawMessage) error { return smtp.Check(payload) })},
-		{name: "RecipientKey", client: func(cfg *notifyq.ClientConfig) {
-			cfg.RecipientKey = func(_ notifyq.Channel, recipient string) string { return strings.ToUpper(recipient) }
-		}},
-		{name: "TraceContext", client: func(cfg *notifyq.ClientConfig) {
-			cfg.TraceContext = func(context.Context) string { return "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" }
-		}},
+		{
+			name:         "own Payloads",
+			readsContent: true,
+			client:       payloads(func(payload json.RawMessage) error { return smtp.Check(payload) }),
+		},
+		{
+			name: "RecipientKey",
+			client: func(cfg *notifyq.ClientConfig) {
+				cfg.RecipientKey = func(_ notifyq.Channel, recipient string) string { return strings.ToUpper(recipient) }
+			},
+		},
+		{
+			name: "TraceContext",
+			client: func(cfg *notifyq.ClientConfig) {
+				cfg.TraceContext = func(context.Context) string { return "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" }
+			},
+		},
 		{name: "cache_describe", pool: func(cfg *pgxpool.Config) { cfg.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe }},
-		{name: "pool hook", pool: func(cfg *pgxpool.Config) {
-			cfg.PrepareConn = func(context.Context, *pgx.Conn) (bool, error) { return true, nil }
-		}},
+		{
+			name: "pool hook",
+			pool: func(cfg *pgxpool.Config) {
+				cfg.PrepareConn = func(context.Context, *pgx.Conn) (bool, error) { return true, nil }
+			},
+		},
 	}
 }
 
@@ -101,13 +117,19 @@ func noticeFeatures() []feature {
 		{name: "expiry", notice: func(n *users.Notice) { n.ExpiresAt = time.Now().Add(time.Hour) }},
 		{name: "tenant and inbox", task: func(t *task) { t.Inbox = true }},
 		{name: "UnlessRead", task: func(t *task) { t.Inbox = true }, via: func(v *users.Via) { v.UnlessRead = true }},
-		{name: "User.Unread", task: func(t *task) { t.Inbox = true }, parts: `{{define "text"}}{{.User.Unread}} unread{{end}}`},
+		{
+			name:  "User.Unread",
+			task:  func(t *task) { t.Inbox = true },
+			parts: `{{define "text"}}{{.User.Unread}} unread{{end}}`,
+		},
 		{name: "digest", readsContent: true, via: func(v *users.Via) { v.Digest = time.Second }},
 		{name: "fallback", via: func(v *users.Via) { v.Fallback, v.FallbackAfter = notifyq.ChannelSMS, time.Hour }},
 		{name: textFeature, readsContent: true, parts: `{{define "text"}}{{.TextFromHTML}}{{end}}`},
 		{
-			name: "Funcs", readsContent: true, parts: `{{define "text"}}{{shout .Data.Edition}}{{end}}`,
-			templates: func(cfg *templates.Config) { cfg.Funcs = map[string]any{"shout": strings.ToUpper} },
+			name:         "Funcs",
+			readsContent: true,
+			parts:        `{{define "text"}}{{shout .Data.Edition}}{{end}}`,
+			templates:    func(cfg *templates.Config) { cfg.Funcs = map[string]any{"shout": strings.ToUpper} },
 		},
 		{name: "Reload", templates: func(cfg *templates.Config) { cfg.Reload = true }},
 	}
@@ -115,31 +137,58 @@ func noticeFeatures() []feature {
 
 func workerFeatures() []feature {
 	return []feature{
-		{name: "Resolve", worker: func(cfg *notifyq.WorkerConfig) {
-			cfg.Resolve = func(context.Context, []*notifyq.Target) error { return nil }
-		}},
-		{name: "Prepare", worker: func(cfg *notifyq.WorkerConfig) {
-			cfg.Prepare = func(context.Context, *notifyq.Delivery) error { return nil }
-		}},
-		{name: "AllowedRecipients", readsContent: true, worker: func(cfg *notifyq.WorkerConfig) { cfg.AllowedRecipients = []string{"@example.test"} }},
+		{
+			name: "Resolve",
+			worker: func(cfg *notifyq.WorkerConfig) {
+				cfg.Resolve = func(context.Context, []*notifyq.Target) error { return nil }
+			},
+		},
+		{
+			name: "Prepare",
+			worker: func(cfg *notifyq.WorkerConfig) {
+				cfg.Prepare = func(context.Context, *notifyq.Delivery) error { return nil }
+			},
+		},
+		{
+			name:         "AllowedRecipients",
+			readsContent: true,
+			worker:       func(cfg *notifyq.WorkerConfig) { cfg.AllowedRecipients = []string{"@example.test"} },
+		},
 		{name: "RateLimits", worker: func(cfg *notifyq.WorkerConfig) { cfg.RateLimits = []notifyq.RateLimit{{Max: 5, Window: time.Hour}} }},
-		{name: "RateShared", worker: func(cfg *notifyq.WorkerConfig) {
-			p := cfg.Providers[notifyq.ChannelEmail]
-			p.RatePerSecond, p.RateShared = 100_000, true
-			cfg.Providers[notifyq.ChannelEmail] = p
-		}},
-		{name: "failover", worker: func(cfg *notifyq.WorkerConfig) {
-			p := cfg.Providers[notifyq.ChannelEmail].Provider
-			route := &notifyq.Route{Failover: []notifyq.ProviderConfig{{Name: "first", Provider: p}, {Name: "second", Provider: p}}}
-			cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Route: route}
-		}},
-		{name: "budget", store: func(ctx context.Context, q *queue) error {
-			return q.client.SetBudget(ctx, notifyq.ChannelEmail, notifyq.Budget{Daily: 1_000_000}, notifyq.Operation{})
-		}},
-		{name: "tenant limits", task: func(t *task) { t.Inbox = true }, store: func(ctx context.Context, q *queue) error {
-			return q.client.Limits().Set(ctx, audienceTenant, unreachedLimits(), notifyq.Operation{})
-		}},
-		{name: "suppressions", readsContent: true, store: func(ctx context.Context, q *queue) error { return q.fillSuppressions(ctx, 10_000) }},
+		{
+			name: "RateShared",
+			worker: func(cfg *notifyq.WorkerConfig) {
+				p := cfg.Providers[notifyq.ChannelEmail]
+				p.RatePerSecond, p.RateShared = 100_000, true
+				cfg.Providers[notifyq.ChannelEmail] = p
+			},
+		},
+		{
+			name: "failover",
+			worker: func(cfg *notifyq.WorkerConfig) {
+				p := cfg.Providers[notifyq.ChannelEmail].Provider
+				route := &notifyq.Route{Failover: []notifyq.ProviderConfig{{Name: "first", Provider: p}, {Name: "second", Provider: p}}}
+				cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Route: route}
+			},
+		},
+		{
+			name: "budget",
+			store: func(ctx context.Context, q *queue) error {
+				return q.client.SetBudget(ctx, notifyq.ChannelEmail, notifyq.Budget{Daily: 1_000_000}, notifyq.Operation{})
+			},
+		},
+		{
+			name: "tenant limits",
+			task: func(t *task) { t.Inbox = true },
+			store: func(ctx context.Context, q *queue) error {
+				return q.client.Limits().Set(ctx, audienceTenant, unreachedLimits(), notifyq.Operation{})
+			},
+		},
+		{
+			name:         "suppressions",
+			readsContent: true,
+			store:        func(ctx context.Context, q *queue) error { return q.fillSuppressions(ctx, 10_000) },
+		},
 		{name: "quiet hours", policy: func(p *notifyq.Policy) { p.TimeZone, p.QuietHours = "UTC", distantQuietHours() }},
 		{name: "category limit", policy: func(p *notifyq.Policy) { p.Limits = []notifyq.CategoryLimit{{Max: 5, Window: time.Hour}} }},
 	}
@@ -148,7 +197,12 @@ func workerFeatures() []feature {
 // featureCosts returns the measurements of each feature alone, in a small mail and in the newsletter.
 func featureCosts(o options) []measurement {
 	costs := func(name, what string, base task) measurement {
-		m := measurement{name: name, what: "client and server CPU with one feature, for " + what, figure: cpuPerMail, least: true}
+		m := measurement{
+			name:   name,
+			what:   "client and server CPU with one feature, for " + what,
+			figure: cpuPerMail,
+			least:  true,
+		}
 		for _, f := range features() {
 			if base.Articles > 0 && !f.readsContent {
 				continue
@@ -165,7 +219,12 @@ func featureCosts(o options) []measurement {
 		return m
 	}
 	small := costs("features", "a small mail", task{Jobs: o.n(5000, 20)})
-	small.targets = append(small.targets, target{of: "ValidateRecipient", to: plainFeature, figure: notifyAllocations, atMost: 1.2})
+	small.targets = append(small.targets, target{
+		of:     "ValidateRecipient",
+		to:     plainFeature,
+		figure: notifyAllocations,
+		atMost: 1.2,
+	})
 	return []measurement{small, costs("features-large", "the newsletter", task{Jobs: o.n(2000, 20), Articles: 40, ArticleBytes: 1000})}
 }
 

@@ -146,8 +146,10 @@ func (l *load) run(ctx context.Context, do func(ctx context.Context, i int) erro
 
 func body(key string) map[string]any {
 	return map[string]any{
-		"idempotencyKey": key, "recipient": key + "@example.test", "channel": "EMAIL",
-		"payload": map[string]string{"subject": "hi", "body": "hello there"},
+		"idempotencyKey": key,
+		"recipient":      key + "@example.test",
+		"channel":        "EMAIL",
+		"payload":        map[string]string{"subject": "hi", "body": "hello there"},
 	}
 }
 

@@ -19,7 +19,11 @@ func idleCosts(o options) measurement {
 	scraped := idle("binaries idle")
 	scraped.ScrapeEvery = 15 * time.Second
 	return measurement{
-		name: "idle", what: "resources used in one idle minute", figure: idleTrips, least: true, atMost: 1,
+		name:   "idle",
+		what:   "resources used in one idle minute",
+		figure: idleTrips,
+		least:  true,
+		atMost: 1,
 		contenders: []contender{
 			{"embedded worker", idle("notifyq idle")},
 			{"river", idle("river idle")},

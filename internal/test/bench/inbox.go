@@ -25,9 +25,18 @@ const (
 
 func inboxes(o options) measurement {
 	return measurement{
-		name: "inbox", what: "pages and 5,000 open streams among 5,000,000 inbox items", figure: slowestInbox, least: true, table: true, atMost: 1,
-		contenders: []contender{{"notifyq", task{Do: "notifyq inbox", Jobs: o.n(5_000_000, 2000), Clients: o.n(5000, 5)}}},
-		targets:    []target{{figure: slowestInbox, atMost: 20}, {figure: slowestArrival, atMost: 2000}},
+		name:   "inbox",
+		what:   "pages and 5,000 open streams among 5,000,000 inbox items",
+		figure: slowestInbox,
+		least:  true,
+		table:  true,
+		atMost: 1,
+		contenders: []contender{{"notifyq", task{
+			Do:      "notifyq inbox",
+			Jobs:    o.n(5_000_000, 2000),
+			Clients: o.n(5000, 5),
+		}}},
+		targets: []target{{figure: slowestInbox, atMost: 20}, {figure: slowestArrival, atMost: 2000}},
 	}
 }
 
@@ -68,7 +77,11 @@ func measureInbox(ctx context.Context, t task) (figures, error) {
 	first := pages[0] // it also opens a connection and plans the statements
 	pages = pages[1:]
 	slices.Sort(pages)
-	out := figures{"first page ms": milliseconds(first), "median page ms": percentile(pages, 0.5), slowestInbox: percentile(pages, 1)}
+	out := figures{
+		"first page ms":  milliseconds(first),
+		"median page ms": percentile(pages, 0.5),
+		slowestInbox:     percentile(pages, 1),
+	}
 	return out, errors.Join(a.measureStreams(ctx, m, a.ids[1:1+t.Clients], out), a.expect(ctx, "user_notices", t.Jobs+t.Clients))
 }
 

@@ -64,7 +64,12 @@ func (s *stopwatch) figures() figures {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	slices.Sort(s.took)
-	return figures{"p50 ms": percentile(s.took, 0.5), "p99 ms": percentile(s.took, 0.99), "max ms": percentile(s.took, 1), "jobs": float64(len(s.took))}
+	return figures{
+		"p50 ms": percentile(s.took, 0.5),
+		"p99 ms": percentile(s.took, 0.99),
+		"max ms": percentile(s.took, 1),
+		"jobs":   float64(len(s.took)),
+	}
 }
 
 // timed is a provider that stops each job's timer. The payload is the job's number.

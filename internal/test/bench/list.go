@@ -10,7 +10,12 @@ import (
 
 func lists(o options) measurement {
 	return measurement{
-		name: "lists", what: "slowest page of List in ms, by filter", figure: "all", least: true, table: true, atMost: 1,
+		name:       "lists",
+		what:       "slowest page of List in ms, by filter",
+		figure:     "all",
+		least:      true,
+		table:      true,
+		atMost:     1,
 		contenders: []contender{{"5,000,000", task{Do: "notifyq lists", Jobs: o.n(5_000_000, 30_000)}}},
 		targets:    []target{{figure: "slowest filter", atMost: 200}},
 	}
@@ -53,8 +58,12 @@ func listCases(start time.Time) map[string]listCase {
 	failed := notifyq.StatusFailed
 	pending := notifyq.StatusPending
 	return map[string]listCase{
-		"all":                     {notifyq.ListParams{}, fullPage},
-		"sent SMS of a tenant":    {notifyq.ListParams{Status: sent, Channel: notifyq.ChannelSMS, Tenant: "large"}, fullPage},
+		"all": {notifyq.ListParams{}, fullPage},
+		"sent SMS of a tenant": {notifyq.ListParams{
+			Status:  sent,
+			Channel: notifyq.ChannelSMS,
+			Tenant:  "large",
+		}, fullPage},
 		"common error":            {notifyq.ListParams{ErrorContains: "mailbox"}, fullPage},
 		"one old second":          {notifyq.ListParams{Since: start.Add(time.Second), Until: start.Add(2 * time.Second)}, 10},
 		"unused status":           {notifyq.ListParams{Status: notifyq.StatusDeadLettered}, 0},

@@ -26,44 +26,71 @@ func mailings(o options) []measurement {
 		t.Do, byHand.Do = "notifyq "+do, "river "+do
 		return []contender{{"notifyq", t}, {"river", byHand}}
 	}
-	orders := both("orders", task{Jobs: warmUpJobs + o.n(3000, 100), Inbox: true, PerSecond: 300, Lasting: o.lasting(8*time.Second, 200*time.Millisecond)})
+	orders := both("orders", task{
+		Jobs:      warmUpJobs + o.n(3000, 100),
+		Inbox:     true,
+		PerSecond: 300,
+		Lasting:   o.lasting(8*time.Second, 200*time.Millisecond),
+	})
 	mailOnly := orders[0].task
 	mailOnly.Inbox = false
 	batched := func(size int) task { return task{Do: "notifyq batches", Jobs: 100, Articles: 1, ArticleBytes: size} }
 	return []measurement{
 		{
-			name: "newsletter", what: "a personalized newsletter with 40 articles of 1 KB, scheduled and sent", figure: "mails/s",
+			name:       "newsletter",
+			what:       "a personalized newsletter with 40 articles of 1 KB, scheduled and sent",
+			figure:     "mails/s",
 			contenders: both("mailing", task{Jobs: o.n(5000, 100), Articles: 40, ArticleBytes: 1000, Scheduling: true}),
 			targets:    []target{{to: "river", atLeast: 1}},
 		},
 		{
-			name: "mail", what: "small templated mails, scheduled and sent", figure: "mails/s",
+			name:       "mail",
+			what:       "small templated mails, scheduled and sent",
+			figure:     "mails/s",
 			contenders: both("mailing", task{Jobs: o.n(20_000, 200), Scheduling: true}),
 			targets:    []target{{to: "river", atLeast: 1}, {to: "river", figure: "sent/s", atLeast: 1.5}},
 		},
 		{
-			name: "pdf", what: "small mails with the same 1 MB PDF, scheduled and sent", figure: "mails/s",
+			name:       "pdf",
+			what:       "small mails with the same 1 MB PDF, scheduled and sent",
+			figure:     "mails/s",
 			contenders: both("mailing", task{Jobs: o.n(1000, 20), PDFBytes: 1_000_000, Scheduling: true}),
 			targets:    []target{{to: "river", atLeast: 1.5}},
 		},
 		{
-			name: "text", what: "the newsletter with a text part that is derived from its HTML, scheduled and sent", figure: "mails/s",
-			contenders: both("mailing", task{Jobs: o.n(4000, 100), Articles: 40, ArticleBytes: 1000, Scheduling: true, Feature: textFeature}),
-			targets:    []target{{to: "river", atLeast: 1.5}},
+			name:   "text",
+			what:   "the newsletter with a text part that is derived from its HTML, scheduled and sent",
+			figure: "mails/s",
+			contenders: both("mailing", task{
+				Jobs:         o.n(4000, 100),
+				Articles:     40,
+				ArticleBytes: 1000,
+				Scheduling:   true,
+				Feature:      textFeature,
+			}),
+			targets: []target{{to: "river", atLeast: 1.5}},
 		},
 		{
-			name: "variables", what: "drain of a notice with over 1 KB of variables to SMTP, from a far database", figure: "mails/s",
+			name:       "variables",
+			what:       "drain of a notice with over 1 KB of variables to SMTP, from a far database",
+			figure:     "mails/s",
 			contenders: both("mailing", task{Jobs: o.n(15_000, 200), Articles: 1, ArticleBytes: 1100, Far: true}),
 			targets:    []target{{to: "river", atLeast: 1.5}},
 		},
 		{
-			name: "batches", what: "calls for 100 mails to a provider with batches of 20, by the size of the variables", figure: "calls", least: true, atMost: 1,
+			name:       "batches",
+			what:       "calls for 100 mails to a provider with batches of 20, by the size of the variables",
+			figure:     "calls",
+			least:      true,
+			atMost:     1,
 			contenders: []contender{{"1,100 bytes", batched(1100)}, {"900 bytes", batched(900)}},
 			targets:    []target{{figure: "calls", atMost: 5}},
 		},
 		{
-			name: "cpu", what: "client and server CPU at 300 transactions/s, each with a mail and an inbox item for a tenant's user",
-			figure: cpuPerMail, least: true,
+			name:       "cpu",
+			what:       "client and server CPU at 300 transactions/s, each with a mail and an inbox item for a tenant's user",
+			figure:     cpuPerMail,
+			least:      true,
 			contenders: append(orders, contender{"without tenant and inbox", mailOnly}),
 			targets:    []target{{to: "river", atMost: 1.5}, {figure: "jobs/s", atLeast: 290}},
 		},

@@ -86,9 +86,10 @@ const mailsScheduled = "mails scheduled"
 
 // mailSink checks that each user gets one mail. It reads the content of one mail in 50.
 type mailSink struct {
-	articles, pdfBytes int
-	text               bool // is derived from the HTML
-	sensitive          bool // the mail has no unsubscribe link
+	articles  int
+	pdfBytes  int
+	text      bool // is derived from the HTML
+	sensitive bool // the mail has no unsubscribe link
 
 	mu         sync.Mutex
 	mails      int

@@ -28,7 +28,8 @@ type contender struct {
 // target is a bound on the ratio between the contenders of and to, or on the figure if to is empty. of defaults to the
 // first contender, and a ratio's figure to the measurement's primary one.
 type target struct {
-	of, to  string
+	of      string
+	to      string
 	atLeast float64
 	figure  string
 	atMost  float64
@@ -90,7 +91,9 @@ func drains(o options) []measurement {
 	history := o.n(5_000_000, 5_000)
 	return []measurement{
 		{
-			name: "drain", what: "drain of no-op jobs, event row written", figure: "jobs/s",
+			name:   "drain",
+			what:   "drain of no-op jobs, event row written",
+			figure: "jobs/s",
 			contenders: []contender{
 				drain("notifyq", "notifyq drain", nil),
 				drain("river", "river drain", nil),
@@ -102,7 +105,9 @@ func drains(o options) []measurement {
 			},
 		},
 		{
-			name: "tenants", what: "drain of jobs spread evenly over 100 tenants", figure: "jobs/s",
+			name:   "tenants",
+			what:   "drain of jobs spread evenly over 100 tenants",
+			figure: "jobs/s",
 			contenders: []contender{
 				drain("100 tenants", "notifyq drain", func(t *task) { t.Tenants = 100 }),
 				drain("1 tenant", "notifyq drain", func(t *task) { t.Tenants = 1 }),
@@ -111,7 +116,9 @@ func drains(o options) []measurement {
 			targets:   []target{{to: "1 tenant", atLeast: 0.8}},
 		},
 		{
-			name: "history", what: "drain with many finished jobs, and with many scheduled jobs", figure: "jobs/s",
+			name:   "history",
+			what:   "drain with many finished jobs, and with many scheduled jobs",
+			figure: "jobs/s",
 			contenders: []contender{
 				drain("notifyq, many finished", "notifyq drain", func(t *task) { t.Finished = history }),
 				drain("notifyq, many due tomorrow", "notifyq drain", func(t *task) { t.Tomorrow = history }),
@@ -132,12 +139,16 @@ func schedules(o options) []measurement {
 	singly := func(t *task) { t.Jobs, t.Clients = o.n(20_000, 500), 16 }
 	return []measurement{
 		{
-			name: "schedule16", what: "single Schedule calls from 16 goroutines", figure: "scheduled/s",
+			name:       "schedule16",
+			what:       "single Schedule calls from 16 goroutines",
+			figure:     "scheduled/s",
 			contenders: []contender{drain("notifyq", "notifyq schedule", singly), drain("river", "river schedule", singly)},
 			targets:    []target{{to: "river", atLeast: 3}},
 		},
 		{
-			name: "bulk", what: "ScheduleMany compared with River's COPY insert", figure: "scheduled/s",
+			name:   "bulk",
+			what:   "ScheduleMany compared with River's COPY insert",
+			figure: "scheduled/s",
 			contenders: []contender{
 				drain("notifyq", "notifyq schedule", nil),
 				drain("river", "river schedule", nil),
@@ -151,7 +162,10 @@ func schedules(o options) []measurement {
 func lives(o options) []measurement {
 	return []measurement{
 		{
-			name: "latency", what: "time from Schedule to the provider call, at 100 jobs/s", figure: "p99 ms", least: true,
+			name:   "latency",
+			what:   "time from Schedule to the provider call, at 100 jobs/s",
+			figure: "p99 ms",
+			least:  true,
 			contenders: []contender{
 				{"notifyq", task{Do: "notifyq latency", Jobs: o.n(1500, 50), PerSecond: 100}},
 				{"river", task{Do: "river latency", Jobs: o.n(1500, 50), PerSecond: 100}},
@@ -160,9 +174,17 @@ func lives(o options) []measurement {
 		},
 		idleCosts(o),
 		{
-			name: "http", what: "HTTP API with 64 connections, sharing the CPU with the load generator and the database", figure: "POST/s", atMost: 1,
-			contenders: []contender{{"notifyq-api", task{Do: "notifyq http", Clients: 64, Jobs: o.n(1_000_000, 3000), Lasting: o.lasting(10*time.Second, time.Second)}}},
-			targets:    []target{{figure: "POST p99 ms", atMost: 50}},
+			name:   "http",
+			what:   "HTTP API with 64 connections, sharing the CPU with the load generator and the database",
+			figure: "POST/s",
+			atMost: 1,
+			contenders: []contender{{"notifyq-api", task{
+				Do:      "notifyq http",
+				Clients: 64,
+				Jobs:    o.n(1_000_000, 3000),
+				Lasting: o.lasting(10*time.Second, time.Second),
+			}}},
+			targets: []target{{figure: "POST p99 ms", atMost: 50}},
 		},
 	}
 }

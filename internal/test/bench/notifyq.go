@@ -58,8 +58,10 @@ func openPool(ctx context.Context, t task) (*pgxpool.Pool, error) {
 // notification returns the i-th job of a task. Each job has its own recipient.
 func notification(t task, i int) notifyq.Notification {
 	n := notifyq.Notification{
-		IdempotencyKey: fmt.Sprintf("key-%d", i), Recipient: fmt.Sprintf("user%d@example.test", i),
-		Channel: notifyq.ChannelEmail, Payload: []byte(`{"subject":"hi","body":"` + bodyText(t) + `"}`),
+		IdempotencyKey: fmt.Sprintf("key-%d", i),
+		Recipient:      fmt.Sprintf("user%d@example.test", i),
+		Channel:        notifyq.ChannelEmail,
+		Payload:        []byte(`{"subject":"hi","body":"` + bodyText(t) + `"}`),
 	}
 	if t.Tenants > 0 {
 		n.Tenant = fmt.Sprintf("tenant-%d", i%t.Tenants)
@@ -110,10 +112,12 @@ func (c *counting) Deliver(context.Context, notifyq.Delivery) (notifyq.Receipt, 
 
 func (q *queue) worker(t task, p notifyq.Provider, edits ...func(*notifyq.WorkerConfig)) (*notifyq.Worker, error) {
 	cfg := notifyq.WorkerConfig{
-		Client:      q.client,
-		Providers:   map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p}},
-		Concurrency: fastConcurrency, BatchSize: fastBatchSize, RecordEvents: true,
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Client:       q.client,
+		Providers:    map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p}},
+		Concurrency:  fastConcurrency,
+		BatchSize:    fastBatchSize,
+		RecordEvents: true,
+		Logger:       slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	if t.Concurrency > 0 {
 		cfg.Concurrency = t.Concurrency

@@ -21,7 +21,9 @@ func realistic(t *task) {
 func realisticDrain(o options) measurement {
 	drain := drainer(o.n(200_000, 1_000))
 	return measurement{
-		name: "realistic", what: "drain of 100 tenants' jobs with limits, a policy, a group and a suppression list", figure: "jobs/s",
+		name:       "realistic",
+		what:       "drain of 100 tenants' jobs with limits, a policy, a group and a suppression list",
+		figure:     "jobs/s",
 		contenders: []contender{drain("realistic", "notifyq drain", realistic), drain("plain", "notifyq drain", nil)},
 		yardstick:  "plain",
 		targets:    []target{{to: "plain", atLeast: 0.3}},
@@ -48,7 +50,9 @@ func (q *queue) setRules(ctx context.Context, t task) error {
 
 func unreachedLimits() notifyq.TenantLimits {
 	return notifyq.TenantLimits{
-		RatePerSecond: 10_000, Backlog: 1_000_000, Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1_000_000}},
+		RatePerSecond: 10_000,
+		Backlog:       1_000_000,
+		Quotas:        map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1_000_000}},
 	}
 }
 

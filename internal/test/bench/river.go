@@ -26,8 +26,9 @@ func (message) Kind() string { return "notify" }
 
 func newMessage(t task, i int) message {
 	return message{
-		Recipient: fmt.Sprintf("user%d@example.test", i), Channel: "EMAIL",
-		Payload: map[string]string{"subject": "hi", "body": bodyText(t)},
+		Recipient: fmt.Sprintf("user%d@example.test", i),
+		Channel:   "EMAIL",
+		Payload:   map[string]string{"subject": "hi", "body": bodyText(t)},
 	}
 }
 

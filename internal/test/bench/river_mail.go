@@ -109,8 +109,10 @@ func (w *mailWorker) connect(ctx context.Context, port int) error {
 
 func openRiverMailer(ctx context.Context, t task, sent sentFunc) (*mailer, error) {
 	w := &mailWorker{
-		html: template.Must(template.New("").Parse(mailHTML())), variables: newVariables("news", t),
-		connections: make(chan *mail.Client, mailConnections), sent: sent,
+		html:        template.Must(template.New("").Parse(mailHTML())),
+		variables:   newVariables("news", t),
+		connections: make(chan *mail.Client, mailConnections),
+		sent:        sent,
 	}
 	if t.Feature == textFeature {
 		w.text = texttemplate.Must(texttemplate.New("").Parse(mailText()))
@@ -130,7 +132,8 @@ func openRiverMailer(ctx context.Context, t task, sent sentFunc) (*mailer, error
 	_, err = pool.CopyFrom(ctx, pgx.Identifier{"users"}, []string{"id", "name", "email"},
 		pgx.CopyFromSlice(t.Jobs, func(i int) ([]any, error) { return []any{userID(i), userName(i), userAddress(i)}, nil }))
 	return &mailer{
-		pool: pool, unfinished: anyRiverJobLeft,
+		pool:       pool,
+		unfinished: anyRiverJobLeft,
 		scheduleAll: func(ctx context.Context) error {
 			jobs := make([]river.InsertManyParams, t.Jobs)
 			for i := range jobs {

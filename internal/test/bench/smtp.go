@@ -22,9 +22,17 @@ func smtpCampaigns(o options) []measurement {
 	campaign := func(name, security string, secure bool) measurement {
 		jobs := o.n(2000, 20)
 		return measurement{
-			name: name, what: "SMTP with 30 ms round trips and ten connections, " + security, figure: "mails/s",
+			name:   name,
+			what:   "SMTP with 30 ms round trips and ten connections, " + security,
+			figure: "mails/s",
 			contenders: []contender{
-				{"notifyq", task{Do: "notifyq smtp", Jobs: jobs, Secure: secure, Concurrency: smtpConnections, Untuned: true}},
+				{"notifyq", task{
+					Do:          "notifyq smtp",
+					Jobs:        jobs,
+					Secure:      secure,
+					Concurrency: smtpConnections,
+					Untuned:     true,
+				}},
 				{"net/smtp", task{Do: "plain smtp", Jobs: jobs, Secure: secure}},
 			},
 			yardstick: "net/smtp",

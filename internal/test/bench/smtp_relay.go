@@ -19,11 +19,12 @@ const smtpRoundTrip = 30 * time.Millisecond
 // smtpRelay is an SMTP server that counts and discards mail.
 type smtpRelay struct {
 	net.Listener
-	client             smtp.Config
-	tls                *tls.Config
-	delay              time.Duration                // added to each round trip
-	receive            func(to string, data []byte) // must not keep data
-	connections, mails atomic.Int64
+	client      smtp.Config
+	tls         *tls.Config
+	delay       time.Duration                // added to each round trip
+	receive     func(to string, data []byte) // must not keep data
+	connections atomic.Int64
+	mails       atomic.Int64
 }
 
 func startRelay(ctx context.Context, secure bool, delay time.Duration, receive func(to string, data []byte)) (*smtpRelay, error) {

@@ -70,7 +70,11 @@ func openAudience(ctx context.Context, t task, size int, channel notifyq.Channel
 func (a *audience) putUsers(ctx context.Context, size int, fallback notifyq.Channel) error {
 	all := make([]users.User, size)
 	for i := range all {
-		all[i] = users.User{ID: userID(i), Name: userName(i), Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: userAddress(i)}}
+		all[i] = users.User{
+			ID:        userID(i),
+			Name:      userName(i),
+			Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: userAddress(i)},
+		}
 		if fallback != "" {
 			all[i].Addresses[fallback] = fmt.Sprintf("+1202%07d", i)
 		}
@@ -135,7 +139,8 @@ func openNotifyqMailer(ctx context.Context, t task, sent sentFunc) (*mailer, err
 	w, err := a.worker(task{Concurrency: mailConnections, Untuned: true}, observedSMTP{p, sent},
 		func(cfg *notifyq.WorkerConfig) { apply(featureOf(t).worker, cfg) }, a.attach)
 	return &mailer{
-		pool: a.pool, unfinished: anyJobLeft,
+		pool:        a.pool,
+		unfinished:  anyJobLeft,
 		scheduleAll: func(ctx context.Context) error { return notify(ctx, a.people, news("news", t), a.ids) },
 		scheduleOne: func(ctx context.Context, tx pgx.Tx, i int) error { return notifyOne(ctx, a.people.In(tx), i) },
 		start:       func(ctx context.Context) (func() error, error) { return running(ctx, w), nil },

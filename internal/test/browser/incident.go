@@ -27,15 +27,25 @@ type incident struct {
 	stop    context.CancelFunc
 	working sync.WaitGroup
 
-	refused, deadLettered, waiting, sent, scheduled, erased   uuid.UUID // jobs to look at
-	sensitive, digestItem, ofPausedTenant, bounced, delivered uuid.UUID
-	redrive, unusedFallback                                   uuid.UUID
+	refused, deadLettered, waiting, sent, scheduled, erased uuid.UUID // jobs to look at
+	sensitive                                               uuid.UUID
+	digestItem                                              uuid.UUID
+	ofPausedTenant                                          uuid.UUID
+	bounced                                                 uuid.UUID
+	delivered                                               uuid.UUID
+	redrive                                                 uuid.UUID
+	unusedFallback                                          uuid.UUID
 }
 
 // begin starts the workers and returns once the failures have occurred.
 func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, error) {
 	silent := slog.New(slog.DiscardHandler)
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema, Logger: silent, MaxAttempts: 2, TenantWebhooks: tenantWebhooks()})
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{
+		Schema:         schema,
+		Logger:         silent,
+		MaxAttempts:    2,
+		TenantWebhooks: tenantWebhooks(),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -51,8 +61,15 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 		"push-5c2b-1": {notifyq.ChannelPush: {Provider: notifyq.ProviderFunc(push)}},
 	} {
 		cfg := notifyq.WorkerConfig{
-			ID: name, Schema: schema, Client: client, Logger: silent, Providers: providers, RateLimits: limits, RecordEvents: true,
-			Retry: notifyq.RetryPolicy{BaseDelay: 10 * time.Millisecond, MaxDelay: 20 * time.Millisecond}, TenantWebhooks: tenantWebhooks(),
+			ID:             name,
+			Schema:         schema,
+			Client:         client,
+			Logger:         silent,
+			Providers:      providers,
+			RateLimits:     limits,
+			RecordEvents:   true,
+			Retry:          notifyq.RetryPolicy{BaseDelay: 10 * time.Millisecond, MaxDelay: 20 * time.Millisecond},
+			TenantWebhooks: tenantWebhooks(),
 		}
 		m.people.Attach(&cfg)
 		worker, err := notifyq.NewWorker(pool, cfg)
@@ -63,8 +80,12 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 		m.working.Go(func() { _ = worker.Run(working) })
 	}
 	relay, err := notifyq.NewRelay(pool, notifyq.RelayConfig{
-		Schema: schema, Client: client, Logger: silent, Publisher: endpoints{}, MaxAttempts: 2,
-		Retry: notifyq.RetryPolicy{BaseDelay: 10 * time.Millisecond, MaxDelay: 20 * time.Millisecond},
+		Schema:      schema,
+		Client:      client,
+		Logger:      silent,
+		Publisher:   endpoints{},
+		MaxAttempts: 2,
+		Retry:       notifyq.RetryPolicy{BaseDelay: 10 * time.Millisecond, MaxDelay: 20 * time.Millisecond},
 	})
 	if err != nil {
 		stop()
@@ -88,7 +109,13 @@ func (m *incident) service() http.Handler {
 		mux.Handle(at, http.StripPrefix(strings.TrimSuffix(at, "/"), console.Handler(m.client, console.Options{
 			Name: "production",
 			Viewer: func(*http.Request) (console.Viewer, error) {
-				return console.Viewer{Actor: "on-call", MayOperate: true, MayViewUsers: true, Tenant: tenant, AllTenants: tenant == nil}, nil
+				return console.Viewer{
+					Actor:        "on-call",
+					MayOperate:   true,
+					MayViewUsers: true,
+					Tenant:       tenant,
+					AllTenants:   tenant == nil,
+				}, nil
 			},
 		})))
 	}
@@ -121,7 +148,11 @@ func push(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
 type endpoints struct{}
 
 func (endpoints) Endpoint(e notifyq.Event) notifyq.Endpoint {
-	return notifyq.Endpoint{Name: map[string]string{notifyq.TopicSent: "desk", notifyq.TopicFailed: "shop", notifyq.TopicDeadLettered: "books"}[e.Topic]}
+	return notifyq.Endpoint{Name: map[string]string{
+		notifyq.TopicSent:         "desk",
+		notifyq.TopicFailed:       "shop",
+		notifyq.TopicDeadLettered: "books",
+	}[e.Topic]}
 }
 
 func (endpoints) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error) {

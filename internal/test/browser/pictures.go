@@ -106,7 +106,11 @@ func (m *incident) scenes() map[string]*scene {
 		"activity-invalid":  {path: "activity?channel=1"},
 		"cancel":            {path: "activity/cancel?status=PENDING&channel=LETTER"},
 		"erase":             {path: "erase"},
-		"erase-preview":     {path: "jobs/" + m.scheduled.String(), presses: "#actions > form button", comes: "button.danger"},
+		"erase-preview": {
+			path:    "jobs/" + m.scheduled.String(),
+			presses: "#actions > form button",
+			comes:   "button.danger",
+		},
 		"find":              {path: "find"},
 		"found":             {path: "find", types: "+15550100", presses: "main button", comes: "main [role=status]"},
 		"users":             {path: "users"},
@@ -114,7 +118,13 @@ func (m *incident) scenes() map[string]*scene {
 		"not-found":         {path: "find", types: "nobody@example.com", presses: "main button", comes: "main [role=status]"},
 		"job-failed":        {path: "jobs/" + m.refused.String(), opens: "#reveal"},
 		"job-dead-lettered": {path: "jobs/" + m.deadLettered.String()},
-		"job-revealed":      {path: "jobs/" + m.sent.String(), opens: "#reveal", types: "ticket 4711", presses: "#reveal button", comes: "#payload"},
+		"job-revealed": {
+			path:    "jobs/" + m.sent.String(),
+			opens:   "#reveal",
+			types:   "ticket 4711",
+			presses: "#reveal button",
+			comes:   "#payload",
+		},
 		"job-paused":        {path: "jobs/" + m.waiting.String()},
 		"job-scheduled":     {path: "jobs/" + m.scheduled.String()},
 		"job-erased":        {path: "jobs/" + m.erased.String()},
@@ -139,7 +149,12 @@ func (m *incident) scenes() map[string]*scene {
 		"webhooks":          {path: "webhooks", opens: ".actions details"},
 		"webhook-failing":   {path: "webhooks/crm?tenant=retail"},
 		"webhook-disabled":  {path: "tenant/webhooks/legacy"},
-		"webhook-secret":    {path: "webhooks/erp?tenant=wholesale", opens: ".actions details:nth-of-type(5)", presses: "details[open] button", comes: "main pre"},
+		"webhook-secret": {
+			path:    "webhooks/erp?tenant=wholesale",
+			opens:   ".actions details:nth-of-type(5)",
+			presses: "details[open] button",
+			comes:   "main pre",
+		},
 		"tenant-paused":     {path: "tenants?name=outlet"},
 		"tenant-at-quota":   {path: "tenants?name=" + longTenant},
 		"tenant-usage":      {path: "tenant/tenants"},
@@ -168,7 +183,10 @@ func openBrowser(ctx context.Context) (browser context.Context, end func()) {
 	}
 	ctx, stop := chromedp.NewExecAllocator(ctx, options...)
 	browser, closeTab := chromedp.NewContext(ctx)
-	return browser, func() { closeTab(); stop() }
+	return browser, func() {
+		closeTab()
+		stop()
+	}
 }
 
 // startLimit allows for busy machines, where a cold start takes up to 17 s.

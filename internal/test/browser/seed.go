@@ -31,8 +31,11 @@ type sample struct {
 
 func (s sample) notification(order int) notifyq.Notification {
 	n := notifyq.Notification{
-		IdempotencyKey: fmt.Sprintf("order-%d-%s", 4000+order, s.name), Tenant: []string{"wholesale", "retail"}[order%2],
-		Recipient: strings.ReplaceAll(s.recipient, "#", fmt.Sprint(order)), Channel: s.channel, Payload: []byte(`{"text":"Your parcel arrives today."}`),
+		IdempotencyKey: fmt.Sprintf("order-%d-%s", 4000+order, s.name),
+		Tenant:         []string{"wholesale", "retail"}[order%2],
+		Recipient:      strings.ReplaceAll(s.recipient, "#", fmt.Sprint(order)),
+		Channel:        s.channel,
+		Payload:        []byte(`{"text":"Your parcel arrives today."}`),
 	}
 	if s.channel == notifyq.ChannelEmail {
 		n.Payload, n.Group = []byte(letter), "spring-sale"
@@ -48,7 +51,11 @@ func (m *incident) fill(ctx context.Context) error {
 	if err := m.seedEndpoints(ctx); err != nil {
 		return err
 	}
-	long := sample{name: strings.Repeat("<long>", 40), channel: notifyq.ChannelEmail, recipient: "a@example.com"}.notification(0)
+	long := sample{
+		name:      strings.Repeat("<long>", 40),
+		channel:   notifyq.ChannelEmail,
+		recipient: "a@example.com",
+	}.notification(0)
 	long.Tenant = longTenant
 	if _, err := m.client.Schedule(ctx, long); err != nil {
 		return err
@@ -98,7 +105,9 @@ func (m *incident) operate(ctx context.Context) error {
 		}
 	}
 	redrive, err := m.client.StartRedrive(ctx, notifyq.StartRedriveParams{
-		Status: notifyq.StatusFailed, PerSecond: 0.01, Operation: notifyq.Operation{Actor: "ops", Reason: "mailboxes restored"},
+		Status:    notifyq.StatusFailed,
+		PerSecond: 0.01,
+		Operation: notifyq.Operation{Actor: "ops", Reason: "mailboxes restored"},
 	})
 	m.redrive = redrive.ID
 	return errors.Join(err, m.schedule(ctx, sample{"pickup-code", notifyq.ChannelSMS, "+15550123", 0, &m.waiting}, 39))
@@ -122,14 +131,22 @@ select gen_random_uuid(), 1, now() - interval '3 days', now() - interval '9 minu
 
 // seedSent stores about as many sent jobs as seedHistory reports for the last hour, so that screenshots are consistent.
 func seedSent(ctx context.Context, pool *pgxpool.Pool, schema string) error {
-	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema, Logger: slog.New(slog.DiscardHandler), MaxAttempts: 2})
+	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{
+		Schema:      schema,
+		Logger:      slog.New(slog.DiscardHandler),
+		MaxAttempts: 2,
+	})
 	if err != nil {
 		return err
 	}
 	for batch := range 18 {
 		jobs := make([]notifyq.Notification, 1000)
 		for i := range jobs {
-			jobs[i] = sample{name: fmt.Sprint("update-", batch), channel: notifyq.ChannelEmail, recipient: "user#@example.com"}.notification(i)
+			jobs[i] = sample{
+				name:      fmt.Sprint("update-", batch),
+				channel:   notifyq.ChannelEmail,
+				recipient: "user#@example.com",
+			}.notification(i)
 		}
 		if _, err := client.ScheduleMany(ctx, jobs); err != nil {
 			return err

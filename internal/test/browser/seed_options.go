@@ -16,8 +16,17 @@ func (m *incident) seedOptions(ctx context.Context) error {
 	text := []byte(`{"text":"Hello"}`)
 	for id, n := range map[*uuid.UUID]notifyq.Notification{
 		&m.sensitive: {
-			IdempotencyKey: "locker-code-17", Group: "pickup-17", Category: "security", TimeZone: "Europe/Berlin", Sensitive: true,
-			Fallback: &notifyq.Fallback{After: time.Minute, Channel: notifyq.ChannelSMS, Recipient: "+15550177", Payload: text},
+			IdempotencyKey: "locker-code-17",
+			Group:          "pickup-17",
+			Category:       "security",
+			TimeZone:       "Europe/Berlin",
+			Sensitive:      true,
+			Fallback: &notifyq.Fallback{
+				After:     time.Minute,
+				Channel:   notifyq.ChannelSMS,
+				Recipient: "+15550177",
+				Payload:   text,
+			},
 		},
 		&m.digestItem: {IdempotencyKey: "comment-88", Digest: &notifyq.Digest{Key: "reviews", Window: time.Hour}},
 	} {
@@ -32,9 +41,26 @@ func (m *incident) seedOptions(ctx context.Context) error {
 		*id = made.ID
 	}
 	for _, s := range []notifyq.Suppression{
-		{Channel: notifyq.ChannelEmail, Address: "gone@example.com", Reason: notifyq.SuppressionBounce, Provider: "ses", Code: "5.1.1", JobID: m.digestItem},
-		{Channel: notifyq.ChannelEmail, Address: "zoe@example.com", Reason: notifyq.SuppressionUnsubscribe, Category: "marketing"},
-		{Channel: notifyq.ChannelSMS, Address: "+12025550199", Reason: notifyq.SuppressionInvalid, ExpiresAt: time.Now().AddDate(0, 3, 0)},
+		{
+			Channel:  notifyq.ChannelEmail,
+			Address:  "gone@example.com",
+			Reason:   notifyq.SuppressionBounce,
+			Provider: "ses",
+			Code:     "5.1.1",
+			JobID:    m.digestItem,
+		},
+		{
+			Channel:  notifyq.ChannelEmail,
+			Address:  "zoe@example.com",
+			Reason:   notifyq.SuppressionUnsubscribe,
+			Category: "marketing",
+		},
+		{
+			Channel:   notifyq.ChannelSMS,
+			Address:   "+12025550199",
+			Reason:    notifyq.SuppressionInvalid,
+			ExpiresAt: time.Now().AddDate(0, 3, 0),
+		},
 	} {
 		if _, err := retail.Suppressions().Add(ctx, s, op); err != nil {
 			return err
@@ -42,7 +68,11 @@ func (m *incident) seedOptions(ctx context.Context) error {
 	}
 	marketing := notifyq.Policy{
 		Unsubscribe: true,
-		Limits:      []notifyq.CategoryLimit{{Max: 3, Window: 7 * 24 * time.Hour, Drop: true}, {Max: 1, Window: 6 * time.Hour, Channel: notifyq.ChannelSMS}},
+		Limits: []notifyq.CategoryLimit{{Max: 3, Window: 7 * 24 * time.Hour, Drop: true}, {
+			Max:     1,
+			Window:  6 * time.Hour,
+			Channel: notifyq.ChannelSMS,
+		}},
 		QuietHours: []notifyq.QuietHours{
 			{From: "21:00", Until: "08:00", Channel: notifyq.ChannelSMS},
 			{From: "00:00", Until: "24:00", Days: []time.Weekday{time.Saturday, time.Sunday}},
@@ -54,7 +84,9 @@ func (m *incident) seedOptions(ctx context.Context) error {
 		m.client.Policies().Set(ctx, "marketing", marketing, op),
 		retail.Policies().Set(ctx, "marketing", notifyq.Policy{Limits: marketing.Limits[:1]}, op),
 		m.client.Limits().Set(ctx, "retail", notifyq.TenantLimits{
-			Backlog: 500_000, Weight: 2, Quotas: map[notifyq.Channel]notifyq.Quota{notifyq.ChannelSMS: {Daily: 50_000, Monthly: 1_000_000}},
+			Backlog: 500_000,
+			Weight:  2,
+			Quotas:  map[notifyq.Channel]notifyq.Quota{notifyq.ChannelSMS: {Daily: 50_000, Monthly: 1_000_000}},
 		}, op),
 		retail.Group("pickup-17").Pause(ctx, op),
 	)
@@ -68,7 +100,14 @@ func (m *incident) seedRoutine(ctx context.Context) error {
 	for _, n := range []notifyq.Notification{
 		{IdempotencyKey: "reminder-1", Delay: time.Hour},
 		{IdempotencyKey: "reminder-2", Replace: true},
-		{IdempotencyKey: "invitation", Fallback: &notifyq.Fallback{Channel: notifyq.ChannelSMS, Recipient: "+15550178", Payload: text}},
+		{
+			IdempotencyKey: "invitation",
+			Fallback: &notifyq.Fallback{
+				Channel:   notifyq.ChannelSMS,
+				Recipient: "+15550178",
+				Payload:   text,
+			},
+		},
 		{IdempotencyKey: "comment-1", Digest: digest},
 		{IdempotencyKey: "comment-2", Digest: digest},
 	} {

@@ -35,8 +35,10 @@ func (r receiver) Start(context.Context, notifyq.Event) (notifyq.Pending, error)
 // seedEndpoints must precede the jobs whose events the endpoints receive.
 func (m *incident) seedEndpoints(ctx context.Context) error {
 	for _, e := range []struct {
-		tenant, name, url string
-		events            []string
+		tenant string
+		name   string
+		url    string
+		events []string
 	}{
 		{"retail", "crm", "https://crm.retail.example/failing", []string{notifyq.TopicFailed, notifyq.TopicDeadLettered}},
 		{"retail", "legacy", "https://old.retail.example/gone", []string{notifyq.TopicFailed}},
@@ -62,7 +64,11 @@ func (m *incident) seedLimits(ctx context.Context) error {
 	err = errors.Join(
 		err,
 		m.client.Limits().Set(ctx, "outlet", notifyq.TenantLimits{Paused: true}, op),
-		m.client.Limits().Set(ctx, longTenant, notifyq.TenantLimits{RatePerSecond: 0.5, Horizon: 730 * 24 * time.Hour, Quotas: quotas}, op),
+		m.client.Limits().Set(ctx, longTenant, notifyq.TenantLimits{
+			RatePerSecond: 0.5,
+			Horizon:       730 * 24 * time.Hour,
+			Quotas:        quotas,
+		}, op),
 	)
 	for order := range 2 {
 		n := sample{name: "offer", channel: notifyq.ChannelEmail, recipient: "finn#@example.com"}.notification(order)

@@ -20,15 +20,26 @@ func (m *incident) seedUser(ctx context.Context) error {
 	}
 	put := func(address string) error {
 		return retail.Put(ctx, users.User{
-			ID: "u42", Name: "Ann <b>Lee</b>", Locale: "de-CH", TimeZone: "Europe/Zurich", Addresses: map[notifyq.Channel]string{email: address},
+			ID:          "u42",
+			Name:        "Ann <b>Lee</b>",
+			Locale:      "de-CH",
+			TimeZone:    "Europe/Zurich",
+			Addresses:   map[notifyq.Channel]string{email: address},
 			Preferences: []users.Preference{{Category: "offers", Channel: email}},
 		})
 	}
 	notify := func(key, category string) error {
 		text := json.RawMessage(`{"title":"Hello","subject":"Hello","text":"Hello"}`)
 		_, err := retail.Notify(ctx, users.Notice{
-			Key: key, Category: category, To: []string{"u42"},
-			Extra: map[notifyq.Channel]json.RawMessage{users.Inbox: text, email: text, sms: text, notifyq.ChannelPush: text},
+			Key:      key,
+			Category: category,
+			To:       []string{"u42"},
+			Extra: map[notifyq.Channel]json.RawMessage{
+				users.Inbox:         text,
+				email:               text,
+				sms:                 text,
+				notifyq.ChannelPush: text,
+			},
 		})
 		return err
 	}
@@ -54,7 +65,10 @@ func (m *incident) seedUser(ctx context.Context) error {
 	)
 	_, retracted := retail.Retract(ctx, users.Retraction{Key: "comment-30"})
 	_, blocked := m.client.Suppressions().Add(ctx, notifyq.Suppression{
-		Tenant: "retail", Channel: email, Address: "gone.ann@example.org", Reason: "bounce",
+		Tenant:  "retail",
+		Channel: email,
+		Address: "gone.ann@example.org",
+		Reason:  "bounce",
 	}, notifyq.Operation{Actor: "on-call"})
 	return errors.Join(err, retracted, blocked)
 }

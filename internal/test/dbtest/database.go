@@ -33,7 +33,8 @@ func NewDatabase(t testing.TB, options ...string) string {
 // database is a database on the shared server, with its reusable schemas.
 type database struct {
 	schemaPool
-	name, url string
+	name string
+	url  string
 }
 
 // databasePool lends each running test a database. A schema is not enough, because recipient locks, plan invalidation and

@@ -87,7 +87,9 @@ func (db *DB) CheckInvariants(t testing.TB) {
 }
 
 type violation struct {
-	Invariant, Job, Detail string
+	Invariant string
+	Job       string
+	Detail    string
 }
 
 // closePool fails the test if it still holds a connection, in which case Close alone would block forever.

@@ -50,7 +50,13 @@ func Start(ctx context.Context, target string) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Proxy{listener: listener, target: target, conns: map[*conn]struct{}{}, errors: map[string]int{}, changed: make(chan struct{})}
+	p := &Proxy{
+		listener: listener,
+		target:   target,
+		conns:    map[*conn]struct{}{},
+		errors:   map[string]int{},
+		changed:  make(chan struct{}),
+	}
 	p.running.Go(func() { p.accept(context.WithoutCancel(ctx)) })
 	return p, nil
 }
@@ -91,7 +97,12 @@ func (p *Proxy) Close() {
 func (p *Proxy) Stats() Stats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return Stats{Conns: len(p.conns), Stalled: p.stalled, DroppedCommits: p.droppedCommits, Errors: maps.Clone(p.errors)}
+	return Stats{
+		Conns:          len(p.conns),
+		Stalled:        p.stalled,
+		DroppedCommits: p.droppedCommits,
+		Errors:         maps.Clone(p.errors),
+	}
 }
 
 // UsesPort reports whether a working connection has this client_port in the server's pg_stat_activity.

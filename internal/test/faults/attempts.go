@@ -12,9 +12,10 @@ import (
 
 // attempt is the database's record of an attempt that did not end in SENT.
 type attempt struct {
-	Number         int16
-	Started, Ended time.Time
-	Class          string
+	Number  int16
+	Started time.Time
+	Ended   time.Time
+	Class   string
 }
 
 // attempts holds each job's failed attempts, including those before a redrive.

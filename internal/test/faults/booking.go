@@ -49,7 +49,12 @@ func (f *fallbackRequest) option() *notifyq.Fallback {
 	if f == nil {
 		return nil
 	}
-	return &notifyq.Fallback{After: time.Duration(f.AfterSeconds) * time.Second, Channel: f.Channel, Recipient: f.Recipient, Payload: f.Payload}
+	return &notifyq.Fallback{
+		After:     time.Duration(f.AfterSeconds) * time.Second,
+		Channel:   f.Channel,
+		Recipient: f.Recipient,
+		Payload:   f.Payload,
+	}
 }
 
 type digestRequest struct {

@@ -69,7 +69,10 @@ type callers struct {
 
 func newCallers(seed uint64, jobs int, over time.Duration, base func() string) *callers {
 	return &callers{
-		requests: requests{seed: seed, rate: float64(jobs) / over.Seconds()}, base: base, wishes: make([]wish, jobs+jobs/4), wanted: jobs,
+		requests: requests{seed: seed, rate: float64(jobs) / over.Seconds()},
+		base:     base,
+		wishes:   make([]wish, jobs+jobs/4),
+		wanted:   jobs,
 		patience: askTimeout,
 		http:     &http.Client{Timeout: askTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Second}},
 	}

@@ -29,7 +29,8 @@ func (c config) plan() []fault {
 // diary summarizes a provider incident.
 type diary struct {
 	Day        day
-	Jobs, Sent int
+	Jobs       int
+	Sent       int
 	Lasted     time.Duration
 	Calls      int           // during the incident
 	First      time.Duration // from the incident's end to the first delivery
@@ -97,8 +98,13 @@ func (g *gateway) diary(from, to time.Time) *diary {
 		}
 	}
 	return &diary{
-		Lasted: to.Sub(from), Calls: len(during), First: first.Sub(to), AfterEnd: within(after, to), AfterFirst: within(after, first),
-		Before: busiest(before), Busiest: busiest(after),
+		Lasted:     to.Sub(from),
+		Calls:      len(during),
+		First:      first.Sub(to),
+		AfterEnd:   within(after, to),
+		AfterFirst: within(after, first),
+		Before:     busiest(before),
+		Busiest:    busiest(after),
 	}
 }
 

@@ -108,7 +108,11 @@ func (o order) quote() string {
 }
 
 func newGateway(ctx context.Context, seed uint64) (*gateway, error) {
-	g := &gateway{temper: newTemper(seed, providerMoods()), calls: map[uuid.UUID][]call{}, subjects: map[uuid.UUID]subject{}}
+	g := &gateway{
+		temper:   newTemper(seed, providerMoods()),
+		calls:    map[uuid.UUID][]call{},
+		subjects: map[uuid.UUID]subject{},
+	}
 	var err error
 	if g.door, err = newDoor(ctx, g); err != nil {
 		return nil, err
@@ -234,7 +238,11 @@ func (g *gateway) arrive(who string, o order) (place, treatment) {
 		g.problems = append(g.problems, fmt.Sprintf("%s was delivered with two different contents", o.DeliveryKey))
 	}
 	g.calls[o.DeliveryKey] = append(calls, call{
-		at: now, who: g.caller(who), attempt: uint8(o.Attempt), primary: o.primary, moved: strings.HasPrefix(o.Recipient, movedPrefix),
+		at:      now,
+		who:     g.caller(who),
+		attempt: uint8(o.Attempt),
+		primary: o.primary,
+		moved:   strings.HasPrefix(o.Recipient, movedPrefix),
 	})
 	return place{o.DeliveryKey, len(calls)}, g.treatment(subject.wish, len(calls))
 }
@@ -252,7 +260,9 @@ func (g *gateway) treatment(wish uint64, times int) treatment {
 	return treatment{mood: g.temper.towards(wish, times)}
 }
 
-func (g *gateway) isPoisoned(job uuid.UUID) bool { return g.poisoned != nil && g.poisoned(g.wish(job)) }
+func (g *gateway) isPoisoned(job uuid.UUID) bool {
+	return g.poisoned != nil && g.poisoned(g.wish(job))
+}
 
 // wish returns a job's request number, or 0 if the provider has not seen the job. With the seed, it
 // determines the job's treatment.

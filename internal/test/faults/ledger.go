@@ -16,16 +16,20 @@ import (
 // entry is a job as stored in the database.
 type entry struct {
 	ID               uuid.UUID
-	Key, Tenant      string
+	Key              string
+	Tenant           string
 	DeliveryState    string
 	Status           int16 // as in the tables
-	Attempts, Max    int16
+	Attempts         int16
+	Max              int16
 	Asked            int16 // the requested attempt limit
 	Redrives         int32
-	Park, Expires    bool
+	Park             bool
+	Expires          bool
 	Reason           string
 	Scheduled        time.Time
-	Next, Finished   *time.Time
+	Next             *time.Time
+	Finished         *time.Time
 	Events, Unlike   int64     // all events, and duplicates within one redrive generation
 	Fallback, Digest uuid.UUID // of a primary and of an item
 	Derived          bool      // a fallback, a digest or a notice's job, which has no request of its own

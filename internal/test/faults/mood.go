@@ -29,7 +29,9 @@ func providerMoods() []mood {
 	return []mood{failing, refusing, hanging, babbling, breaking, slow, losing, late}
 }
 
-func receiverMoods() []mood { return []mood{failing, hanging, babbling, breaking, slow, losing, late} }
+func receiverMoods() []mood {
+	return []mood{failing, hanging, babbling, breaking, slow, losing, late}
+}
 
 const (
 	// One call in everyNth misbehaves at any time. While a planned fault is active, affected calls out of 256 do.

@@ -43,7 +43,9 @@ type received struct {
 func newReceiver(ctx context.Context, seed uint64, wish func(job uuid.UUID) uint64) (*receiver, error) {
 	r := &receiver{
 		secret: "whsec_" + base64.StdEncoding.EncodeToString([]byte(strings.Repeat("fault", 6))),
-		temper: newTemper(seed, receiverMoods()), wish: wish, events: map[uuid.UUID]*received{},
+		temper: newTemper(seed, receiverMoods()),
+		wish:   wish,
+		events: map[uuid.UUID]*received{},
 	}
 	var err error
 	r.server, r.url, err = serve(ctx, anyPort, r)

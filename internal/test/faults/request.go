@@ -122,13 +122,27 @@ func (r request) body() string {
 // notification returns the library equivalent of the request.
 func (r request) notification() notifyq.Notification {
 	return notifyq.Notification{
-		IdempotencyKey: r.IdempotencyKey, Recipient: r.Recipient, Channel: r.Channel, Payload: r.Payload, Tenant: r.tenant,
+		IdempotencyKey: r.IdempotencyKey,
+		Recipient:      r.Recipient,
+		Channel:        r.Channel,
+		Payload:        r.Payload,
+		Tenant:         r.tenant,
 		Priority: map[string]notifyq.Priority{
-			"LOW": notifyq.PriorityLow, "NORMAL": notifyq.PriorityNormal, "HIGH": notifyq.PriorityHigh,
+			"LOW":    notifyq.PriorityLow,
+			"NORMAL": notifyq.PriorityNormal,
+			"HIGH":   notifyq.PriorityHigh,
 		}[r.Priority],
-		Delay: time.Duration(r.DelaySeconds) * time.Second, SendAt: r.SendAt, ExpiresAt: r.ExpiresAt,
-		MaxAttempts: r.MaxAttempts, OnAmbiguous: r.OnAmbiguous,
-		Category: r.Category, Group: r.Group, Replace: r.Replace, Sensitive: r.Sensitive, Fallback: r.Fallback.option(), Digest: r.Digest.option(),
+		Delay:       time.Duration(r.DelaySeconds) * time.Second,
+		SendAt:      r.SendAt,
+		ExpiresAt:   r.ExpiresAt,
+		MaxAttempts: r.MaxAttempts,
+		OnAmbiguous: r.OnAmbiguous,
+		Category:    r.Category,
+		Group:       r.Group,
+		Replace:     r.Replace,
+		Sensitive:   r.Sensitive,
+		Fallback:    r.Fallback.option(),
+		Digest:      r.Digest.option(),
 	}
 }
 

@@ -60,14 +60,19 @@ func (r *rogue) begin(ctx context.Context) error {
 	providers := map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": provider, "SMS": provider, "PUSH": provider}
 	delete(providers, r.without)
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
-		ID:           rogueName,
-		Client:       client,
-		Providers:    providers,
-		RecordEvents: true,
-		RateLimits:   []notifyq.RateLimit{{Max: limitMax, Window: limitWindow}},
-		Concurrency:  10, BatchSize: 50, Lease: lease, PollInterval: pollInterval, RecoveryInterval: recoveryInterval,
-		ShutdownTimeout: shutdownTimeout, Logger: r.log,
-		Retry: r.retry,
+		ID:               rogueName,
+		Client:           client,
+		Providers:        providers,
+		RecordEvents:     true,
+		RateLimits:       []notifyq.RateLimit{{Max: limitMax, Window: limitWindow}},
+		Concurrency:      10,
+		BatchSize:        50,
+		Lease:            lease,
+		PollInterval:     pollInterval,
+		RecoveryInterval: recoveryInterval,
+		ShutdownTimeout:  shutdownTimeout,
+		Logger:           r.log,
+		Retry:            r.retry,
 	})
 	if err != nil {
 		pool.Close()

@@ -54,7 +54,9 @@ func (p *primaryProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	status := int(p.status.Load())
 	place, _ := p.gateway.arrive(strings.TrimPrefix(r.URL.Path, "/"), o)
 	p.gateway.end(place, map[int]ending{
-		http.StatusOK: accepted, http.StatusUnauthorized: blamedOnce, http.StatusInternalServerError: unheard,
+		http.StatusOK:                  accepted,
+		http.StatusUnauthorized:        blamedOnce,
+		http.StatusInternalServerError: unheard,
 	}[status])
 	pause(r.Context(), primaryLatency)
 	w.WriteHeader(status)

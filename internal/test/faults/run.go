@@ -285,7 +285,11 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 	milliseconds := func(d time.Duration) int64 { return d.Milliseconds() }
 	base, most := s.cfg.retries()
 	return &process{
-		name: name, path: filepath.Join(s.cfg.Binaries, binary), link: l, history: &s.history, journal: log,
+		name:    name,
+		path:    filepath.Join(s.cfg.Binaries, binary),
+		link:    l,
+		history: &s.history,
+		journal: log,
 		environ: append([]string{
 			"DATABASE_URL=" + urlAt(l.Addr()), fmt.Sprintf("DATABASE_POOL_MAX=%d", poolSize), "PORT=0", "LOG_LEVEL=info",
 			"PROVIDER=http", "PROVIDER_URL=" + s.gateway.url + "/" + name,
@@ -313,7 +317,13 @@ func (s *system) startRogue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.rogue = &rogue{gateway: s.gateway, link: l, history: &s.history, journal: log, log: slog.New(slog.NewJSONHandler(log, nil))}
+	s.rogue = &rogue{
+		gateway: s.gateway,
+		link:    l,
+		history: &s.history,
+		journal: log,
+		log:     slog.New(slog.NewJSONHandler(log, nil)),
+	}
 	s.rogue.retry.BaseDelay, s.rogue.retry.MaxDelay = s.cfg.retries()
 	if s.primary != nil {
 		s.rogue.without = routedChannel
@@ -431,7 +441,10 @@ func (s *system) progress(ctx context.Context) (finished func()) {
 			s.say("%6.0fs %s", time.Since(began).Seconds(), s.standing(ctx))
 		}
 	})
-	return func() { cancel(); done.Wait() }
+	return func() {
+		cancel()
+		done.Wait()
+	}
 }
 
 // stopAll shuts down all processes gracefully.

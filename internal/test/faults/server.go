@@ -42,7 +42,9 @@ func startServer(ctx context.Context) (*server, error) {
 		Fast: true,
 		// An acknowledged commit must survive an immediate shutdown.
 		Settings: map[string]string{
-			"synchronous_commit": "on", "max_connections": maxConnections, "log_min_messages": "warning",
+			"synchronous_commit":          "on",
+			"max_connections":             maxConnections,
+			"log_min_messages":            "warning",
 			"wal_retrieve_retry_interval": "100ms", // a standby reconnects as soon as its primary is back
 		},
 	})
@@ -98,7 +100,10 @@ func addressOf(db *devdb.Server) string {
 func urlAt(address string) string {
 	host, port, _ := net.SplitHostPort(address)
 	u := url.URL{
-		Scheme: "postgres", User: url.UserPassword(role, rolePassword), Host: net.JoinHostPort(host, port), Path: "/postgres",
+		Scheme:   "postgres",
+		User:     url.UserPassword(role, rolePassword),
+		Host:     net.JoinHostPort(host, port),
+		Path:     "/postgres",
 		RawQuery: "sslmode=disable&connect_timeout=5",
 	}
 	return u.String()

@@ -66,12 +66,17 @@ func (s *system) addTenants(ctx context.Context) error {
 		return err
 	}
 	client, err := notifyq.NewClient(s.server.admin, notifyq.ClientConfig{
-		Logger: s.rogue.log, TenantWebhooks: &notifyq.TenantWebhooks{EncryptionKeys: []string{encryptionKey()}, Sender: sender},
+		Logger:         s.rogue.log,
+		TenantWebhooks: &notifyq.TenantWebhooks{EncryptionKeys: []string{encryptionKey()}, Sender: sender},
 	})
 	if err != nil {
 		return err
 	}
-	s.tenancy = &tenancy{client: client, receivers: map[string]*receiver{}, recorded: map[uuid.UUID]notifyq.ReportKind{}}
+	s.tenancy = &tenancy{
+		client:    client,
+		receivers: map[string]*receiver{},
+		recorded:  map[uuid.UUID]notifyq.ReportKind{},
+	}
 	s.gateway.onAccepted = s.queueReport
 	var op notifyq.Operation
 	for _, tenant := range tenants() {
@@ -85,7 +90,11 @@ func (s *system) addTenants(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err = client.Suppressions().Add(ctx, notifyq.Suppression{AllTenants: true, Channel: notifyq.ChannelEmail, Address: suppressedRecipient}, op)
+	_, err = client.Suppressions().Add(ctx, notifyq.Suppression{
+		AllTenants: true,
+		Channel:    notifyq.ChannelEmail,
+		Address:    suppressedRecipient,
+	}, op)
 	quotas := map[notifyq.Channel]notifyq.Quota{keysIgnored: {Monthly: s.quota()}}
 	return errors.Join(err,
 		client.Policies().Set(ctx, tenantCategory, notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 3, Window: time.Minute}}}, op),

@@ -50,8 +50,13 @@ type StoredPolicy struct {
 // Policy returns the request that stores p.
 func (p *StoredPolicy) Policy() Policy {
 	return Policy{
-		Essential: p.Essential, Unsubscribe: p.Unsubscribe, Limits: p.Limits, QuietHours: p.QuietHours, TimeZone: string(p.TimeZone),
-		FallbackOnUndeliveredSeconds: p.FallbackOnUndeliveredSeconds, ExpireAfterSeconds: p.ExpireAfterSeconds,
+		Essential:                    p.Essential,
+		Unsubscribe:                  p.Unsubscribe,
+		Limits:                       p.Limits,
+		QuietHours:                   p.QuietHours,
+		TimeZone:                     string(p.TimeZone),
+		FallbackOnUndeliveredSeconds: p.FallbackOnUndeliveredSeconds,
+		ExpireAfterSeconds:           p.ExpireAfterSeconds,
 	}
 }
 

@@ -55,8 +55,13 @@ var providerReplies = []string{
 }
 
 type patterns struct {
-	providerReply, gmxServer                                   *regexp.Regexp
-	enhancedCode, name, otherCause, unknownUser, unknownDomain *regexp.Regexp
+	providerReply *regexp.Regexp
+	gmxServer     *regexp.Regexp
+	enhancedCode  *regexp.Regexp
+	name          *regexp.Regexp
+	otherCause    *regexp.Regexp
+	unknownUser   *regexp.Regexp
+	unknownDomain *regexp.Regexp
 	// supposition is a clause such as "if the user does not exist", which is no evidence.
 	supposition *regexp.Regexp
 	// These count only against a stated hard bounce that has no evidence.

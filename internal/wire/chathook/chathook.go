@@ -48,9 +48,12 @@ const (
 )
 
 var services = map[string]Service{
-	"discord.com": Discord, "discordapp.com": Discord,
-	"hooks.slack.com": Slack, "hooks.slack-gov.com": Slack,
-	"logic.azure.com": Teams, "api.powerplatform.com": Teams,
+	"discord.com":           Discord,
+	"discordapp.com":        Discord,
+	"hooks.slack.com":       Slack,
+	"hooks.slack-gov.com":   Slack,
+	"logic.azure.com":       Teams,
+	"api.powerplatform.com": Teams,
 
 	// The clouds for the US government and for China.
 	"logic.azure.us":                               Teams,

@@ -2,7 +2,11 @@ package content
 
 // Inline packs a payload without moving any of its text into contents, where other jobs could share it.
 func Inline(payload Parsed) *Packed {
-	packed := &Packed{Manifest: Manifest{Contents: append([]string{}, payload.References...)}, Own: Set{}, References: payload.References}
+	packed := &Packed{
+		Manifest:   Manifest{Contents: append([]string{}, payload.References...)},
+		Own:        Set{},
+		References: payload.References,
+	}
 	for _, text := range payload.texts {
 		packed.Texts, packed.Bytes = append(packed.Texts, string(text)), packed.Bytes+len(text)
 	}

@@ -18,7 +18,11 @@ type Packed struct {
 
 // Pack moves the long strings of a payload into contents.
 func (p *Packer) Pack(tenant string, payload Parsed) *Packed {
-	packed := &Packed{Manifest: Manifest{Contents: []string{}, Texts: []string{""}}, Own: Set{}, References: payload.References}
+	packed := &Packed{
+		Manifest:   Manifest{Contents: []string{}, Texts: []string{""}},
+		Own:        Set{},
+		References: payload.References,
+	}
 	for i, text := range payload.texts {
 		for len(packed.Contents) < maxContents {
 			start, end := longString(text)

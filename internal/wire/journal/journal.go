@@ -283,8 +283,10 @@ func (h *History) addEvents(record []byte, depth int) (err error) {
 
 func (h *History) addEvent(body []byte) error {
 	var kind struct {
-		Type, Status, JobID string
-		AttemptCount        *int
+		Type         string
+		Status       string
+		JobID        string
+		AttemptCount *int
 	}
 	_ = json.Unmarshal(body, &kind) // an application's event can have any members
 	var e Event

@@ -54,7 +54,12 @@ type logRecord struct {
 }
 
 func newLogReader(h *History) *logReader {
-	return &logReader{History: h, offered: map[string][]Event{}, queued: map[uuid.UUID]bool{}, proven: map[string]bool{}}
+	return &logReader{
+		History: h,
+		offered: map[string][]Event{},
+		queued:  map[uuid.UUID]bool{},
+		proven:  map[string]bool{},
+	}
 }
 
 // addRow reads the line or table row at the start of text, and returns the rest.

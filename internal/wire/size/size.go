@@ -41,7 +41,12 @@ func OfSubscription(subscription []byte) Format {
 	case hook == "":
 		return Push
 	}
-	return [...]Format{chathook.Discord: Discord, chathook.Slack: Slack, chathook.Teams: Teams, chathook.Other: Telegram}[chathook.Of(hook)]
+	return [...]Format{
+		chathook.Discord: Discord,
+		chathook.Slack:   Slack,
+		chathook.Teams:   Teams,
+		chathook.Other:   Telegram,
+	}[chathook.Of(hook)]
 }
 
 // Unlimited is the format of a message that is never shortened.
@@ -49,8 +54,17 @@ const Unlimited Format = "none"
 
 // ByName has the channels and markups that imply their limits. Telegram's are the lowest of the chats.
 var ByName = map[string]Format{
-	"email": Unlimited, "sms": SMS, "inbox": Inbox, "slack": Slack, "telegram": Telegram,
-	"push": Push, "ios": Push, "android": Push, "apns": Push, "fcm": Push, "webpush": Push,
+	"email":    Unlimited,
+	"sms":      SMS,
+	"inbox":    Inbox,
+	"slack":    Slack,
+	"telegram": Telegram,
+	"push":     Push,
+	"ios":      Push,
+	"android":  Push,
+	"apns":     Push,
+	"fcm":      Push,
+	"webpush":  Push,
 }
 
 // The limits.
@@ -213,14 +227,45 @@ func texts(value any) (all []string) {
 // slackLimits are Block Kit's limits. A key is an object's type, or else its name, followed by a member. With [], the limit is
 // the number of elements. Slack counts the text as it is sent, so &amp; is five characters.
 var slackLimits = map[string]int{
-	"slack.text": SlackCharacters, "slack.markdown_text": slackMarkdown, "slack.blocks[]": SlackBlocks, "slack.attachments[]": 100,
-	"attachments.blocks[]": SlackBlocks, "attachments.footer": 300, "header.text": 150, "actions.elements[]": 25,
-	"section.fields": 2000, "section.fields[]": 10, "context.elements[]": 10, "table.rows[]": 100, "carousel.elements[]": 10,
-	"image.alt_text": 2000, "image.title": 2000, "image.image_url": 3000, "input.label": 2000, "input.hint": 2000,
-	"video.title": 199, "video.description": 199, "video.author_name": 49, "card.title": 150, "card.subtitle": 150, "card.body": 200,
-	"button.text": 75, "button.accessibility_label": 75, "button.value": 2000, "button.url": 3000, "workflow_button.text": 75,
-	"confirm.title": 100, "confirm.text": 300, "confirm.confirm": 30, "confirm.deny": 30, "options.text": 75, "options.description": 75,
-	"initial_option.text": 75, "initial_options.text": 75, "option_groups.label": 75, "static_select.options[]": 100,
+	"slack.text":                 SlackCharacters,
+	"slack.markdown_text":        slackMarkdown,
+	"slack.blocks[]":             SlackBlocks,
+	"slack.attachments[]":        100,
+	"attachments.blocks[]":       SlackBlocks,
+	"attachments.footer":         300,
+	"header.text":                150,
+	"actions.elements[]":         25,
+	"section.fields":             2000,
+	"section.fields[]":           10,
+	"context.elements[]":         10,
+	"table.rows[]":               100,
+	"carousel.elements[]":        10,
+	"image.alt_text":             2000,
+	"image.title":                2000,
+	"image.image_url":            3000,
+	"input.label":                2000,
+	"input.hint":                 2000,
+	"video.title":                199,
+	"video.description":          199,
+	"video.author_name":          49,
+	"card.title":                 150,
+	"card.subtitle":              150,
+	"card.body":                  200,
+	"button.text":                75,
+	"button.accessibility_label": 75,
+	"button.value":               2000,
+	"button.url":                 3000,
+	"workflow_button.text":       75,
+	"confirm.title":              100,
+	"confirm.text":               300,
+	"confirm.confirm":            30,
+	"confirm.deny":               30,
+	"options.text":               75,
+	"options.description":        75,
+	"initial_option.text":        75,
+	"initial_options.text":       75,
+	"option_groups.label":        75,
+	"static_select.options[]":    100,
 }
 
 // slack checks the value at a path. key is its key in slackLimits.
@@ -265,7 +310,12 @@ func utf16Length(s string) int { return len(utf16.Encode([]rune(s))) }
 // discordLimits has the characters of a message's texts. A key is an object's name, followed by a member.
 var discordLimits = map[string]int{
 	chathook.Member + ".content": discordCharacters,
-	"embeds.title":               256, "embeds.description": 4096, "fields.name": 256, "fields.value": 1024, "footer.text": 2048, "author.name": 256,
+	"embeds.title":               256,
+	"embeds.description":         4096,
+	"fields.name":                256,
+	"fields.value":               1024,
+	"footer.text":                2048,
+	"author.name":                256,
 }
 
 // discord checks the value at a path, and returns its texts that have limits. key is its key in discordLimits.

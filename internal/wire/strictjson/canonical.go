@@ -76,8 +76,9 @@ func (c *canonizer) array() {
 
 // member is one member of an object: its unescaped name, and where it begins and ends in the output.
 type member struct {
-	name       []byte
-	start, end int
+	name  []byte
+	start int
+	end   int
 }
 
 func compareMembers(a, b member) int { return bytes.Compare(a.name, b.name) }

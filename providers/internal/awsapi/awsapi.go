@@ -27,22 +27,41 @@ const commonErrors = "[common errors](https://docs.aws.amazon.com/ses/latest/API
 // Response rows shared by all AWS services.
 var (
 	BadCredentials = vendorapi.Response{
-		Status: "400, 403", Codes: "IncompleteSignature, InvalidSignatureException, SignatureDoesNotMatch, InvalidClientTokenId, " +
+		Status: "400, 403",
+		Codes: "IncompleteSignature, InvalidSignatureException, SignatureDoesNotMatch, InvalidClientTokenId, " +
 			"UnrecognizedClientException, ExpiredToken, ExpiredTokenException, InvalidToken, RequestExpired, RequestTimeTooSkewed",
-		Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid credentials or clock skew", Source: commonErrors,
+		Outcome: vendorapi.Misconfigured,
+		Scope:   notifyq.ScopeProvider,
+		Why:     "invalid credentials or clock skew",
+		Source:  commonErrors,
 	}
 	Denied = vendorapi.Response{
-		Status: "400", Codes: "AccessDenied, AccessDeniedException, NotAuthorized", Outcome: vendorapi.Misconfigured,
-		Why: "missing permissions, possibly for some recipients only", Source: commonErrors,
+		Status:  "400",
+		Codes:   "AccessDenied, AccessDeniedException, NotAuthorized",
+		Outcome: vendorapi.Misconfigured,
+		Why:     "missing permissions, possibly for some recipients only",
+		Source:  commonErrors,
 	}
-	Forbidden = vendorapi.Response{Status: "401, 403", Outcome: vendorapi.Misconfigured, Why: "invalid credentials or missing permissions", Source: commonErrors}
+	Forbidden = vendorapi.Response{
+		Status:  "401, 403",
+		Outcome: vendorapi.Misconfigured,
+		Why:     "invalid credentials or missing permissions",
+		Source:  commonErrors,
+	}
 	Throttled = vendorapi.Response{
-		Status: "400", Codes: "Throttling, ThrottlingException, ThrottledException, RequestThrottled, RequestThrottledException, " +
+		Status: "400",
+		Codes: "Throttling, ThrottlingException, ThrottledException, RequestThrottled, RequestThrottledException, " +
 			"RequestLimitExceeded, TooManyRequestsException",
-		Outcome: vendorapi.Throttled, Scope: notifyq.ScopeProvider, Why: "too many requests", Source: commonErrors,
+		Outcome: vendorapi.Throttled,
+		Scope:   notifyq.ScopeProvider,
+		Why:     "too many requests",
+		Source:  commonErrors,
 	}
 	TimedOut = vendorapi.Response{
-		Status: "400", Codes: "RequestTimeout, RequestTimeoutException", Outcome: vendorapi.Retried,
-		Why: "the request did not arrive in time", Source: commonErrors,
+		Status:  "400",
+		Codes:   "RequestTimeout, RequestTimeoutException",
+		Outcome: vendorapi.Retried,
+		Why:     "the request did not arrive in time",
+		Source:  commonErrors,
 	}
 )

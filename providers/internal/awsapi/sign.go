@@ -19,8 +19,9 @@ import (
 
 // Signer signs requests to one service in one region.
 type Signer struct {
-	service, region string
-	credentials     aws.CredentialsProviderFunc
+	service     string
+	region      string
+	credentials aws.CredentialsProviderFunc
 }
 
 var regionForm = regexp.MustCompile(`^[a-z]{2,}(-[a-z0-9]+)+$`)

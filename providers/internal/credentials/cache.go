@@ -29,10 +29,11 @@ type Cache[T any] struct {
 	// Fetch returns new credentials and their expiry, which is zero if they do not expire.
 	Fetch func(context.Context) (T, time.Time, error)
 
-	flight          singleflight.Group
-	mu              sync.Mutex
-	current         *T
-	expiry, renewed time.Time
+	flight  singleflight.Group
+	mu      sync.Mutex
+	current *T
+	expiry  time.Time
+	renewed time.Time
 }
 
 // Get returns valid credentials. It waits only if there are none, and concurrent callers share one request.

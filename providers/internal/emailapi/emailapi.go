@@ -19,9 +19,10 @@ import (
 
 // Account holds the settings that every vendor has.
 type Account struct {
-	From            string
-	Senders         *message.Senders
-	URL, DefaultURL string
+	From       string
+	Senders    *message.Senders
+	URL        string
+	DefaultURL string
 }
 
 // Vendor describes an email API.

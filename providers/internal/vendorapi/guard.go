@@ -25,7 +25,12 @@ func (a *API) Guard(allow []netip.Prefix, custom http.RoundTripper, byName func(
 	}
 	a.Transport.DialContext = (&net.Dialer{Timeout: httpclient.ConnectTimeout, ControlContext: guard.Control}).DialContext
 	if custom != nil {
-		a.UseTransport(&GuardedTransport{next: custom, guard: guard, byName: byName, Lookup: net.DefaultResolver.LookupNetIP})
+		a.UseTransport(&GuardedTransport{
+			next:   custom,
+			guard:  guard,
+			byName: byName,
+			Lookup: net.DefaultResolver.LookupNetIP,
+		})
 	}
 	return guard, nil
 }

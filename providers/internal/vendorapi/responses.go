@@ -65,12 +65,16 @@ const AnyCode = "*"
 // Rows that most tables have.
 var (
 	WrongURL = Response{
-		Status: "3xx, 404, 405", Outcome: Misconfigured, Why: "the URL is wrong; redirects are not followed",
-		Source: "RFC 9110, 15.4, 15.5.5, 15.5.6",
+		Status:  "3xx, 404, 405",
+		Outcome: Misconfigured,
+		Why:     "the URL is wrong; redirects are not followed",
+		Source:  "RFC 9110, 15.4, 15.5.5, 15.5.6",
 	}
 	NotProcessed = Response{
-		Status: "408, 421, 425", Outcome: Retried, Why: "the request was not processed",
-		Source: "RFC 9110, 15.5.9, 15.5.20; RFC 8470, 5.2",
+		Status:  "408, 421, 425",
+		Outcome: Retried,
+		Why:     "the request was not processed",
+		Source:  "RFC 9110, 15.5.9, 15.5.20; RFC 8470, 5.2",
 	}
 	NoHTTP = Response{Status: Others, Outcome: Ambiguous, Why: "unexpected HTTP status", Source: "RFC 9110, 15"}
 )
