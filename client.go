@@ -211,7 +211,8 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	}
 	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys, keys: keys}
 	c.store.RestoreEvents = cfg.RestoreEvents
-	c.background, c.hooked = dbpool.NewBackground(pool, c.log), dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads)
+	c.background = dbpool.NewBackground(pool, c.log)
+	c.hooked = dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads)
 	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
 	c.redrives = c.newWakers(store.KindRedrives)
 	c.registrations = new(atomic.Int32)
@@ -222,7 +223,8 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.itemChecks = new(itemChecks)
 	c.lastLogged = new(lastLogged)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
-	c.packer, c.workers = new(content.Packer), engine.NewLocalWorkers()
+	c.packer = new(content.Packer)
+	c.workers = engine.NewLocalWorkers()
 	c.producer = producer.New(producer.Config{
 		Store:          c.store,
 		Pool:           pool,
@@ -455,7 +457,8 @@ func noteAge(ctx context.Context, from replica.Server) {
 	if !a.replica || from.AsOf.Before(a.asOf) {
 		a.asOf = from.AsOf
 	}
-	a.replica, a.unknown = true, a.unknown || from.AsOf.IsZero()
+	a.replica = true
+	a.unknown = a.unknown || from.AsOf.IsZero()
 }
 
 // read runs a query on the replica if possible. If query reports an incomplete result, it is called again with the
@@ -548,11 +551,13 @@ func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operati
 }
 
 func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Operation, check error) (TenantKey, string, error) {
-	c, secret := tk.c, apikey.NewSecret()
+	c := tk.c
+	secret := apikey.NewSecret()
 	if err := apikey.CheckName(change.Key.Name); err != nil {
 		check = invalid("Name", err.Error())
 	}
-	change.Key.Hash, change.By = apikey.Hash(secret), store.By(op)
+	change.Key.Hash = apikey.Hash(secret)
+	change.By = store.By(op)
 	key, err := perform(ctx, c, ownTx, action[TenantKey]{
 		name:  change.Action + " key",
 		op:    op,

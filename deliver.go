@@ -43,10 +43,12 @@ import (
 // prepare calls the Prepare hook.
 func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	given := deliveryOf(j)
-	d, warnings := given, &content.Warnings{PolicyZone: j.PolicyZone()}
+	d := given
+	warnings := &content.Warnings{PolicyZone: j.PolicyZone()}
 	items, err := digestItems(j.Claimed)
 	if err == nil {
-		d.DigestKey, d.Items = j.DigestKey, slices.Clone(items)
+		d.DigestKey = j.DigestKey
+		d.Items = slices.Clone(items)
 		err = w.cfg.prepareDelivery(warnings.In(ctx), &d)
 	}
 	var snooze *snoozeError
@@ -112,7 +114,8 @@ func (w *Worker) splitDigest(ctx context.Context, j *engine.Job, parts [][]uuid.
 
 // resolve calls the Resolve hook, and validates its results.
 func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
-	targets, given := make([]Target, len(jobs)), make([]*Target, len(jobs))
+	targets := make([]Target, len(jobs))
+	given := make([]*Target, len(jobs))
 	for i := range jobs {
 		j := &jobs[i].Job
 		targets[i], given[i] = Target{
@@ -140,7 +143,8 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
 	r.TimeZone, r.QuietHours = t.TimeZone, *core.Of(&t.usersQuietHours)
 	if t.TimeZone != r.Job.TimeZone && t.TimeZone != "" && timing.Zone(t.TimeZone) == nil {
-		r.TimeZone, r.InvalidZone = r.Job.TimeZone, true
+		r.TimeZone = r.Job.TimeZone
+		r.InvalidZone = true
 	}
 	switch r.Unreachable, r.UnsubscribeURL = t.Unreachable, t.UnsubscribeURL; {
 	case t.Unreachable != "" && !isCode(t.Unreachable):
@@ -152,7 +156,8 @@ func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
 	case t.Recipient == r.Job.Recipient:
 		return ""
 	}
-	c, channel := w.cfg.Client, Channel(r.Job.Channel)
+	c := w.cfg.Client
+	channel := Channel(r.Job.Channel)
 	recipient, err := c.NormalizeRecipient(channel, t.Recipient)
 	if err != nil {
 		return "Recipient"
@@ -200,7 +205,8 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		Canonical:        w.linkAddress,
 		DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
-	w.hooks.Categories, w.hooks.Canonical = categories, address.Canonical
+	w.hooks.Categories = categories
+	w.hooks.Canonical = address.Canonical
 	fallbacks := fallback.Check{
 		Store:        w.store,
 		Pool:         pool,
@@ -229,7 +235,8 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		fallbacks,
 	}
 	if len(w.allowed.Lists) > 0 {
-		checks, cfg.Refuses = append(checks, w.allowed), w.allowed.Refuses
+		checks = append(checks, w.allowed)
+		cfg.Refuses = w.allowed.Refuses
 	}
 	return append(checks,
 		retrytime.Check{Store: w.store, Pool: pool, Tenants: cfg.Tenants, Hooks: w.hooks},
@@ -246,7 +253,8 @@ func (w *Worker) allowlists() (c allowlist.Check, err error) {
 		Convert:      w.convertNumber,
 	}
 	if entries := w.cfg.AllowedRecipients; entries != nil {
-		if c.Lists[""], err = allowlist.Parse(entries, c.Mailbox); err != nil {
+		c.Lists[""], err = allowlist.Parse(entries, c.Mailbox)
+		if err != nil {
 			return c, invalid("AllowedRecipients", err.Error())
 		}
 	}
@@ -256,7 +264,8 @@ func (w *Worker) allowlists() (c allowlist.Check, err error) {
 		if !slices.ContainsFunc(served, func(s Channel) bool { return store.Covers(string(channel), string(s)) }) {
 			return c, invalid(field, "must cover a channel in Providers; names are case-sensitive")
 		}
-		if c.Lists[string(channel)], err = allowlist.Parse(entries, c.Mailbox); err != nil {
+		c.Lists[string(channel)], err = allowlist.Parse(entries, c.Mailbox)
+		if err != nil {
 			return c, invalid(field, err.Error())
 		}
 	}
@@ -488,7 +497,8 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 	switch {
 	case errors.As(err, &marked):
 		r.OptOut = string(optOutOf(err))
-		r.Throttled, r.Unanswered = marked.throttled, marked.class == classAmbiguous && !marked.responded
+		r.Throttled = marked.throttled
+		r.Unanswered = marked.class == classAmbiguous && !marked.responded
 		r.NotAccepted = !wrapsAmbiguous(marked)
 	case IsUnavailable(err):
 		r.Class = engine.ClassUnavailable

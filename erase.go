@@ -228,7 +228,8 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 // countErasable also returns the jobs' distinct recipients.
 func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erased, recipients []string, err error) {
 	for page := (store.Page{Last: uuid.Max, More: true}); page.More; {
-		if page, err = c.store.List(ctx, c.pool, f, page.Last, eraseBatch, listScan); err != nil {
+		page, err = c.store.List(ctx, c.pool, f, page.Last, eraseBatch, listScan)
+		if err != nil {
 			return Erased{}, nil, err
 		}
 		for i := range page.Jobs {
@@ -308,7 +309,8 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 				return err
 			}
 		}
-		if total.InFlight, err = c.store.EraseEnd(ctx, q, all, eventAddresses(typed, found.addresses), tenant); err != nil {
+		total.InFlight, err = c.store.EraseEnd(ctx, q, all, eventAddresses(typed, found.addresses), tenant)
+		if err != nil {
 			return err
 		}
 		for i := 0; i < len(recipients) && total.InFlight == 0; i++ { // package users needs the address to repeat its erasure
@@ -431,7 +433,8 @@ func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total
 		var n int
 		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 			after = found[limit-1]
-			if n, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased); err == nil && !e.Before.IsZero() {
+			n, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased)
+			if err == nil && !e.Before.IsZero() {
 				err = c.store.EndLostClaims(ctx, q, found[:limit])
 			}
 			return err
@@ -454,7 +457,8 @@ func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Era
 		if err != nil || n == 0 {
 			return err
 		}
-		total.Erased, after = total.Erased+n, last
+		total.Erased = total.Erased + n
+		after = last
 	}
 }
 
@@ -510,7 +514,8 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 	if err != nil {
 		return p, err
 	}
-	if p, err = c.store.Purge(ctx, q, tenant); err != nil || p.Running() {
+	p, err = c.store.Purge(ctx, q, tenant)
+	if err != nil || p.Running() {
 		return p, err
 	}
 	return c.store.StartPurge(ctx, q, limits, store.By(op))

@@ -302,7 +302,8 @@ func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.
 	if tenant != store.DefaultLimits {
 		t = c.target(tenant, "")
 	}
-	t.Stored, t.Covering = store.HasLimits, true
+	t.Stored = store.HasLimits
+	t.Covering = true
 	for channel := range quotas {
 		t.Channels = append(t.Channels, string(channel))
 	}

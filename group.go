@@ -33,7 +33,8 @@ type Group struct {
 // Group returns the named group of the client's tenant. A group does not need to be created. An unscoped client
 // addresses the default tenant; use [Group.InTenant] or [Group.InAllTenants] for the others.
 func (c *Client) Group(name string) Group {
-	key, unscoped := store.GroupKey{Tenant: c.tenantName(), Name: name}, c.tenant == nil
+	key := store.GroupKey{Tenant: c.tenantName(), Name: name}
+	unscoped := c.tenant == nil
 	return Group{c: c, target: group.Target{GroupKey: key, SeesAll: unscoped, Defaulted: unscoped}}
 }
 
@@ -187,7 +188,8 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 		op:    op,
 		check: check,
 		run: func(q store.Querier) (_ groupChange, err error) {
-			if match, err = g.find(ctx, q); err != nil {
+			match, err = g.find(ctx, q)
+			if err != nil {
 				return groupChange{}, err
 			}
 			var capped []string
@@ -222,7 +224,8 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 		bounded, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 		defer cancel()
 		if warning := match.CancelWarning(bounded, c.store, c.pool); warning != "" {
-			result.Warning, result.suspect = strings.TrimSpace(result.Warning+" "+warning), true
+			result.Warning = strings.TrimSpace(result.Warning + " " + warning)
+			result.suspect = true
 		}
 	}
 	// Programs routinely cancel groups that may be gone. The result has that warning, so the log needs only probable mistakes.
@@ -349,7 +352,8 @@ func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []Gro
 	if err := cmp.Or(c.broken, badTenant, checkText("Prefix", p.Prefix, maxGroupBytes), badCursor); err != nil {
 		return nil, "", err
 	}
-	if p.Limit = cmp.Or(p.Limit, 50); p.Limit < 1 || p.Limit > 1000 {
+	p.Limit = cmp.Or(p.Limit, 50)
+	if p.Limit < 1 || p.Limit > 1000 {
 		return nil, "", invalid("Limit", "must be between 1 and 1,000")
 	}
 	var rows []store.ListedGroup

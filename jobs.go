@@ -49,7 +49,8 @@ func newReads(c *Client) *reads {
 
 // readTogether completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.
 func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uuid.UUID, foundJob]) (separate []*groupcommit.Call[uuid.UUID, foundJob]) {
-	found, missing := make(map[uuid.UUID]foundJob, len(calls)), make(map[uuid.UUID]bool, len(calls))
+	found := make(map[uuid.UUID]foundJob, len(calls))
+	missing := make(map[uuid.UUID]bool, len(calls))
 	for _, call := range calls {
 		missing[call.Request] = true
 	}
@@ -154,7 +155,8 @@ func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) 
 	var jobs []store.Job
 	var rows []store.Attempt
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		if jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id); err != nil || len(jobs) == 0 {
+		jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id)
+		if err != nil || len(jobs) == 0 {
 			return false, err
 		}
 		rows, err = c.store.Attempts(ctx, from.Pool, id)

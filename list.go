@@ -116,7 +116,8 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		page.Jobs[i] = c.job(&rows.Jobs[i])
 	}
 	if rows.More {
-		page.Next, page.ScannedTo = p.listCursor(filter).encode(rows.Last), store.TimeOf(rows.Last)
+		page.Next = p.listCursor(filter).encode(rows.Last)
+		page.ScannedTo = store.TimeOf(rows.Last)
 	}
 	if p.Group+p.User != "" && len(page.Jobs) == 0 && p.Cursor+page.Next == "" && core.WarningsOf(ctx) != nil { // a read logs no warning
 		c.warn(ctx, "list", c.filterTarget(&p, 0))
@@ -146,10 +147,12 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 		channel := string(p.Channel)
 		f.Channel = &channel
 	}
-	if f.Created, err = period("Since", "Until", p.Since, p.Until); err != nil {
+	f.Created, err = period("Since", "Until", p.Since, p.Until)
+	if err != nil {
 		return f, err
 	}
-	if f.Error, err = errorFilter(p.Error, p.ErrorContains); err != nil {
+	f.Error, err = errorFilter(p.Error, p.ErrorContains)
+	if err != nil {
 		return f, err
 	}
 	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), p.checkSource(c.tenantName()), checkOptionalUser(p.User), checkTime("ScheduledUntil", p.ScheduledUntil)); err != nil {
@@ -162,10 +165,13 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	f.Group = p.Group
 	f.Category = p.Category
 	f.DeliveryState = string(p.DeliveryState)
-	if f.Tenant, err = c.narrow(p.Tenant); err == nil && p.Group != "" {
-		f.Tenant, err = cmp.Or(f.Tenant, new("")), checkName("Group", p.Group, maxGroupBytes)
+	f.Tenant, err = c.narrow(p.Tenant)
+	if err == nil && p.Group != "" {
+		f.Tenant = cmp.Or(f.Tenant, new(""))
+		err = checkName("Group", p.Group, maxGroupBytes)
 	}
-	if f.User = p.User; f.User != "" || p.NoTenant {
+	f.User = p.User
+	if f.User != "" || p.NoTenant {
 		f.Tenant = cmp.Or(f.Tenant, new(""))
 	}
 	if err != nil || p.Recipient == "" {
@@ -312,10 +318,12 @@ const maxSearchedUsers = 50
 
 // search sets the fields of f that select the results for text.
 func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, f *store.Filter) (err error) {
-	if f.Found, err = c.findByIDOrKey(ctx, server, f.Tenant, text); err != nil {
+	f.Found, err = c.findByIDOrKey(ctx, server, f.Tenant, text)
+	if err != nil {
 		return err
 	}
-	if f.FoundUsers, err = c.store.FindUsers(ctx, server, f.Tenant, text, maxSearchedUsers); err != nil {
+	f.FoundUsers, err = c.store.FindUsers(ctx, server, f.Tenant, text, maxSearchedUsers)
+	if err != nil {
 		return err
 	}
 	switch found, err := c.findSpellings(ctx, server, f.Tenant, text, formsListed); {
@@ -324,14 +332,16 @@ func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, 
 		return err
 	default:
 		if job, err := found.latest(ctx, found.filter()); job != nil || err != nil {
-			f.RecipientKeys, f.Addresses = found.keys, found.addresses
+			f.RecipientKeys = found.keys
+			f.Addresses = found.addresses
 			return err
 		}
 	}
 	if len(f.Found)+len(f.FoundUsers) > 0 {
 		return nil
 	}
-	if f.Found, err = c.findByKeyPrefix(ctx, server, f.Tenant, text); len(f.Found) == 0 {
+	f.Found, err = c.findByKeyPrefix(ctx, server, f.Tenant, text)
+	if len(f.Found) == 0 {
 		f.ProviderID = text
 	}
 	return err
@@ -408,7 +418,8 @@ func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSumm
 		return nil, "", databaseError("list tenants", err)
 	}
 	names, next = cutPage(names, limit, limitsCursor, func(name *string) string { return *name })
-	if page, err = c.summarizeTenants(ctx, names, today); err != nil {
+	page, err = c.summarizeTenants(ctx, names, today)
+	if err != nil {
 		return nil, "", databaseError("list tenants", err)
 	}
 	return page, next, nil
@@ -418,7 +429,8 @@ func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSumm
 func (c *Client) activeTenants(ctx context.Context, only *string, after string, limit int, today store.Day) ([]string, error) {
 	from := after + "\x01" // the first possible name after it
 	if only != nil {
-		from, limit = max(from, *only), 1
+		from = max(from, *only)
+		limit = 1
 	}
 	names, err := c.store.ActiveTenants(ctx, c.pool, from, limit, today)
 	if err != nil {
@@ -439,10 +451,12 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 	if err := cmp.Or(backlogErr, usageErr, limitsErr); err != nil {
 		return nil, err
 	}
-	page, byName := make([]TenantSummary, len(names)), make(map[string]*TenantSummary, len(names))
+	page := make([]TenantSummary, len(names))
+	byName := make(map[string]*TenantSummary, len(names))
 	effective := make([]store.TenantLimits, len(names))
 	for i, name := range names {
-		own, defaults := cmp.Or(limits[name], &store.TenantLimits{Tenant: name}), limits[store.DefaultLimits]
+		own := cmp.Or(limits[name], &store.TenantLimits{Tenant: name})
+		defaults := limits[store.DefaultLimits]
 		effective[i] = own.Inherit(defaults)
 		page[i] = TenantSummary{
 			Tenant:             name,
@@ -466,7 +480,8 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 	quotas, err := tenantpolicy.QuotasUsed(ctx, c.store, c.pool, effective)
 	for key, used := range quotas {
 		t, channel := byName[key.Tenant], Channel(key.Channel)
-		t.QuotaUsedToday[channel], t.QuotaUsedThisMonth[channel] = used.Today, used.ThisMonth
+		t.QuotaUsedToday[channel] = used.Today
+		t.QuotaUsedThisMonth[channel] = used.ThisMonth
 	}
 	return page, err
 }

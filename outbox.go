@@ -347,7 +347,8 @@ func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 		ParkedAt:  utc(r.ParkedAt),
 	}
 	if r.JobID != uuid.Nil {
-		e.Topic, e.Key = topicOf(r.Status), r.JobID.String()
+		e.Topic = topicOf(r.Status)
+		e.Key = r.JobID.String()
 	}
 	return e
 }
@@ -413,7 +414,8 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (f store.ParkedFilter, eve
 	if p.Limit < 1 || p.Limit > maxRedrive {
 		return f, 0, invalid("Limit", "must be between 1 and 1,000")
 	}
-	if every, err = redriveInterval(p.PerSecond); err != nil {
+	every, err = redriveInterval(p.PerSecond)
+	if err != nil {
 		return f, 0, err
 	}
 	err = cmp.Or(c.wholeOutbox(), checkText("Endpoint", p.Endpoint, maxEndpointBytes), checkTime("Since", p.Since), checkOperation(p.Operation))
@@ -508,7 +510,8 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 	missed := store.ParkedFilter{Endpoint: p.Name, OrHeld: true, Reason: string(ParkedDisabled)}
 	if !since.IsZero() {
 		// The first failures may have been recorded before the endpoint was marked as failing.
-		missed.Reason, missed.Since = "", since.Add(-time.Minute)
+		missed.Reason = ""
+		missed.Since = since.Add(-time.Minute)
 	}
 	limit := cmp.Or(p.Limit, math.MaxInt)
 	total, err := c.redriveMissed(ctx, missed, limit, every, p.Operation)

@@ -329,10 +329,12 @@ func (ps Policies) locked(ctx context.Context, q store.Querier, key store.Policy
 		if err != nil {
 			return err
 		}
-		old, def := category.Decode(row), category.Decode(defaultRow)
+		old := category.Decode(row)
+		def := category.Decode(defaultRow)
 		if !existed && defaultRow.Rules != "" {
 			old = category.Decode(defaultRow)
-			old.Essential, old.ExpireAfterSeconds = false, 0
+			old.Essential = false
+			old.ExpireAfterSeconds = 0
 		}
 		rules, err := next(old, def)
 		if err != nil {
@@ -350,15 +352,19 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	if err != nil {
 		return 0, "", err
 	}
-	c, filter := ps.c, store.Filter{Tenant: ps.c.tenant, Status: new(store.StatusPending), Category: name}
-	format, page := new(ListParams).listCursor(filter), store.Page{More: true}
-	if page.Last, err = format.decode(cursor); err != nil {
+	c := ps.c
+	filter := store.Filter{Tenant: ps.c.tenant, Status: new(store.StatusPending), Category: name}
+	format := new(ListParams).listCursor(filter)
+	page := store.Page{More: true}
+	page.Last, err = format.decode(cursor)
+	if err != nil {
 		return 0, "", err
 	}
 	filter.ScheduledUntil, err = c.store.Cutoff(ctx, c.pool, time.Time{})
 	for began := time.Now(); err == nil && page.More && time.Since(began) < countingFor; {
 		var n int
-		if page, err = c.store.List(ctx, c.pool, filter, page.Last, cancelBatch, listScan); len(page.Jobs) > 0 {
+		page, err = c.store.List(ctx, c.pool, filter, page.Last, cancelBatch, listScan)
+		if len(page.Jobs) > 0 {
 			n, err = category.CountExpired(ctx, c.store, c.pool, row, page.Jobs, filter.ScheduledUntil)
 		}
 		count += n
@@ -396,7 +402,8 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 	}
 	var after map[store.PolicyKey]time.Duration
 	if keys != nil && !recent(c.itemChecks.unusedAt.Load()) {
-		if after, err = c.store.ExpireAfters(ctx, q, slices.Compact(keys)); len(after) == 0 {
+		after, err = c.store.ExpireAfters(ctx, q, slices.Compact(keys))
+		if len(after) == 0 {
 			c.itemChecks.unusedAt.Store(new(time.Now()))
 		}
 	}
@@ -419,7 +426,8 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
 	t := ps.c.target("", "")
 	t.Covering = true
-	t.Policy, t.Stored = key, store.HasPolicies
+	t.Policy = key
+	t.Stored = store.HasPolicies
 	for _, l := range p.Limits {
 		t.Channels = append(t.Channels, string(l.Channel))
 	}
@@ -524,7 +532,8 @@ func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy
 	rows, next = cutPage(rows, policyPage, policyCursor, func(r *store.Policy) store.PolicyKey { return r.PolicyKey })
 	page = make([]StoredPolicy, len(rows))
 	for i := range rows {
-		if page[i], err = storedPolicy(category.Decode(rows[i])); err != nil {
+		page[i], err = storedPolicy(category.Decode(rows[i]))
+		if err != nil {
 			return nil, "", err
 		}
 	}
@@ -644,7 +653,8 @@ func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notifica
 	}
 	var tenants []string
 	for i := range ns {
-		n, tenant := &ns[i], cmp.Or(c.tenantName(), ns[i].Tenant)
+		n := &ns[i]
+		tenant := cmp.Or(c.tenantName(), ns[i].Tenant)
 		named := tenant != "" && (sender.MayName(n.Payload) || n.Fallback != nil && sender.MayName(n.Fallback.Payload))
 		if named && checkText("Tenant", tenant, MaxTenantBytes) == nil {
 			tenants = append(tenants, tenant)

@@ -70,7 +70,8 @@ type recipientKeys []store.RecipientKey
 // add adds a key for one channel, or for all if channel is empty. Keys are per channel because two strings can be the
 // same phone number but different IDs.
 func (k *recipientKeys) add(channel Channel, key string) {
-	added, everywhere := store.RecipientKey{Key: key, Channel: string(channel)}, store.RecipientKey{Key: key}
+	added := store.RecipientKey{Key: key, Channel: string(channel)}
+	everywhere := store.RecipientKey{Key: key}
 	if !isRecipientKey(key) || slices.Contains(*k, added) || slices.Contains(*k, everywhere) {
 		return
 	}
@@ -159,7 +160,8 @@ func (s *spellings) filter() store.Filter {
 
 func (c *Client) findSpellings(ctx context.Context, server *pgxpool.Pool, tenant *string, recipient string, steps int) (s *spellings, err error) {
 	s = &spellings{c: c, server: server, tenant: tenant, steps: steps}
-	if s.keys, err = c.recipientKeys(ctx, server, tenant, "", recipient, steps); err != nil {
+	s.keys, err = c.recipientKeys(ctx, server, tenant, "", recipient, steps)
+	if err != nil {
 		return nil, err
 	}
 	if err := s.addAddress(ctx, recipient); err != nil {
@@ -214,7 +216,8 @@ func (s *spellings) addNumber(ctx context.Context, typed, number string) (err er
 	if isID, err := s.isID(ctx, typed); isID || err != nil {
 		return err
 	}
-	if s.numbers, err = s.internationals(ctx, number); err != nil {
+	s.numbers, err = s.internationals(ctx, number)
+	if err != nil {
 		return err
 	}
 	formats := []string{number}

@@ -152,7 +152,8 @@ func (c *Client) bulk(ctx context.Context, p RedriveParams) (store.Bulk, error) 
 		return b, invalid("Limit", "must be between 1 and 1,000")
 	}
 	var err error
-	if b.Every, err = redriveInterval(p.PerSecond); err != nil {
+	b.Every, err = redriveInterval(p.PerSecond)
+	if err != nil {
 		return b, err
 	}
 	if err := checkTime("Since", p.Since); err != nil {
@@ -276,7 +277,8 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 	if err != nil {
 		return Redrive{}, databaseError("start a redrive", err)
 	}
-	r.Total, r.More = count.Jobs, more
+	r.Total = count.Jobs
+	r.More = more
 	target := c.target(p.Tenant, p.Channel)
 	target.Evident = duplicateWarning(count)
 	if p.Channel != "" {
@@ -344,7 +346,8 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store
 	if !p.Until.IsZero() && !p.Until.After(p.Since) {
 		return r, invalid("Until", "must be after Since")
 	}
-	if r.Created, err = period("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil); err != nil {
+	r.Created, err = period("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil)
+	if err != nil {
 		return r, err
 	}
 	r.ErrorFilter, err = errorFilter(p.Error, p.ErrorContains)
@@ -444,10 +447,12 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 		name: "change a redrive",
 		op:   op,
 		run: func(q store.Querier) (r Redrive, err error) {
-			if changed, err = c.store.ChangeRedrive(ctx, q, id, c.tenant, states, string(to), store.By(op)); err != nil {
+			changed, err = c.store.ChangeRedrive(ctx, q, id, c.tenant, states, string(to), store.By(op))
+			if err != nil {
 				return r, err
 			}
-			if r, err = c.redrive(ctx, q, id); err == nil && r.State != to && !r.EndedAt.IsZero() {
+			r, err = c.redrive(ctx, q, id)
+			if err == nil && r.State != to && !r.EndedAt.IsZero() {
 				err = ErrRedriveOver
 			}
 			return r, err

@@ -368,7 +368,8 @@ func eventOf(e *relay.Event) Event {
 		Reason:         e.Reason,
 	}
 	if e.JobID != uuid.Nil {
-		out.Topic, out.Key = topicOf(e.Status), e.JobID.String()
+		out.Topic = topicOf(e.Status)
+		out.Key = e.JobID.String()
 	}
 	return out
 }
@@ -500,7 +501,8 @@ func (r *Relay) Stats() RelayStats {
 		stats.Listening = l.Listening()
 	}
 	if sample := e.Sample(); sample != nil {
-		stats.Outbox, stats.SampledAt = outboxStats(sample.Outbox), sample.At
+		stats.Outbox = outboxStats(sample.Outbox)
+		stats.SampledAt = sample.At
 	}
 	return stats
 }
@@ -534,16 +536,20 @@ type tenantRelay struct {
 
 func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (t *tenantRelay, err error) {
 	t = &tenantRelay{webhooks: *cfg.TenantWebhooks, woken: make(chan struct{}, 1)}
-	if t.keys, err = t.webhooks.keys(); err != nil {
+	t.keys, err = t.webhooks.keys()
+	if err != nil {
 		return nil, err
 	}
 	r := t.webhooks.Relay
-	r.Concurrency, r.MaxAttempts = cmp.Or(r.Concurrency, 2000), cmp.Or(r.MaxAttempts, 10)
-	if r, err = cfg.relayConfig("TenantWebhooks.Relay", r); err != nil {
+	r.Concurrency = cmp.Or(r.Concurrency, 2000)
+	r.MaxAttempts = cmp.Or(r.MaxAttempts, 10)
+	r, err = cfg.relayConfig("TenantWebhooks.Relay", r)
+	if err != nil {
 		return nil, err
 	}
 	r.Logger = r.Logger.With("outbox", "tenants")
-	if t.Relay, err = newRelay(pool, r); err != nil {
+	t.Relay, err = newRelay(pool, r)
+	if err != nil {
 		return nil, fmt.Errorf("TenantWebhooks.Relay: %w", err)
 	}
 	t.embedded = true

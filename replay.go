@@ -146,7 +146,8 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 	}
 	// The audit entry comes first, so that an interrupted replay has one too.
 	err = c.inTx(ctx, func(q store.Querier) (err error) {
-		if r.secret, err = c.store.Secret(ctx, q); err != nil {
+		r.secret, err = c.store.Secret(ctx, q)
+		if err != nil {
 			return err
 		}
 		return c.store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
@@ -172,7 +173,8 @@ func (c *Client) readHistory(p *ReplayParams) (h journal.History, err error) {
 		if input == nil {
 			continue
 		}
-		field, before := [...]string{"Events", "VendorLog"}[i], len(h.Events)
+		field := [...]string{"Events", "VendorLog"}[i]
+		before := len(h.Events)
 		if err := h.Read(input, i == 1); err != nil {
 			return h, invalid(field, err.Error())
 		} else if len(h.Events)+len(h.Unclear) == before {
@@ -231,11 +233,13 @@ func (r *replay) note(counts *ReplayCounts, id uuid.UUID, changed bool, err erro
 	_, failed := errors.AsType[replayFailure](err)
 	switch {
 	case errors.Is(err, ErrNotFound):
-		if counts.Unmatched++; counts.Unmatched <= maxReplayedIDs {
+		counts.Unmatched++
+		if counts.Unmatched <= maxReplayedIDs {
 			r.Unmatched = append(r.Unmatched, id)
 		}
 	case failed || errors.Is(err, ErrInvalid) || errors.Is(err, ErrKeysNotGranted):
-		if counts.Failed++; counts.Failed <= maxReplayedIDs {
+		counts.Failed++
+		if counts.Failed <= maxReplayedIDs {
 			r.Failed, r.warnings[err.Error()] = append(r.Failed, id), true
 		}
 	case err != nil:
@@ -260,7 +264,8 @@ func (r *replay) ofType(topics ...string) (events []*journal.Event) {
 // each applies events, oldest first.
 func (r *replay) each(ctx context.Context, counts *ReplayCounts, events []*journal.Event, apply func(context.Context, *journal.Event) (bool, error)) error {
 	for _, e := range events {
-		changed, err := false, error(errOtherKey)
+		changed := false
+		err := error(errOtherKey)
 		if !slices.ContainsFunc(e.Hashes(), func(h string) bool { return h != r.secret.Format(parseAddressHash(h)) }) {
 			changed, err = apply(store.Replaying(ctx, e.At), e)
 		}
@@ -309,7 +314,8 @@ func (r *replay) jobs(ctx context.Context) error {
 		unknown: map[uuid.UUID]bool{},
 		items:   map[uuid.UUID][]uuid.UUID{},
 	}
-	requests, failures := map[uuid.UUID]*journal.Event{}, map[uuid.UUID]*journal.Event{}
+	requests := map[uuid.UUID]*journal.Event{}
+	failures := map[uuid.UUID]*journal.Event{}
 	for _, e := range r.ofType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
 		switch id := e.Subject(); {
 		case e.Type == journal.Sent || e.Outcome == store.RequestSent:
@@ -329,7 +335,8 @@ func (r *replay) jobs(ctx context.Context) error {
 	}
 	for id, e := range failures {
 		if _, sent := calls.at[id]; !sent && (e.Reason == ReasonAmbiguous || e.Reason == "" && e.Outcome != store.RequestFailed) {
-			calls.at[id], calls.unknown[id] = e.At, e.Reason != ""
+			calls.at[id] = e.At
+			calls.unknown[id] = e.Reason != ""
 		} else {
 			r.Ignored++
 		}
@@ -389,7 +396,8 @@ func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error
 			for _, j := range jobs {
 				// Workers decide again about an unreachable device, because its cancellation would stop the shared fallback.
 				automatic := slices.Contains([]string{ReasonSuppressed, store.ReasonUnreachable, ReasonFallbackStarted}, reasons[j.ID])
-				if changed[j.ID] = j.Queued && (!j.Follower || !automatic); changed[j.ID] {
+				changed[j.ID] = j.Queued && (!j.Follower || !automatic)
+				if changed[j.ID] {
 					byReason[reasons[j.ID]] = append(byReason[reasons[j.ID]], j.ID)
 				}
 			}
@@ -416,10 +424,12 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 	digests := digest.NewRestorer(waiting)
 	for _, ids := range replayBatches(calls.at) {
 		var sent, unknown []uuid.UUID
-		buckets, items := map[uuid.UUID]store.DigestBucket{}, map[uuid.UUID][]uuid.UUID{}
+		buckets := map[uuid.UUID]store.DigestBucket{}
+		items := map[uuid.UUID][]uuid.UUID{}
 		for _, id := range ids {
 			if b, found := digests.Take(id, calls.items[id]); found != nil && !slices.Contains(found, id) {
-				buckets[id], items[id] = b, found
+				buckets[id] = b
+				items[id] = found
 			}
 			if _, dead := calls.unknown[id]; dead {
 				unknown = append(unknown, id)
@@ -544,7 +554,8 @@ func (r *replay) preferences(ctx context.Context) error {
 		}
 		return [4]string{e.Type, e.ProfileHash, e.Category, e.Channel}
 	}
-	latest, erased := map[[4]string]*journal.Event{}, map[string]bool{}
+	latest := map[[4]string]*journal.Event{}
+	erased := map[string]bool{}
 	for _, e := range events {
 		latest[subject(e)] = e
 	}
@@ -606,7 +617,8 @@ func (r *replay) entryOf(e *journal.Event) store.Suppression {
 func (r *replay) suppressions(ctx context.Context) error {
 	events := r.ofType(journal.SuppressionChanged, journal.SuppressionAdded, journal.SuppressionRemoved)
 	r.hasPreferences = len(r.ofType(journal.PreferenceChanged)) > 0
-	removals, details := map[uuid.UUID]int{}, map[uuid.UUID]store.Suppression{}
+	removals := map[uuid.UUID]int{}
+	details := map[uuid.UUID]store.Suppression{}
 	for _, e := range events {
 		if s := r.entryOf(e); e.Removed {
 			removals[s.ID]++
@@ -800,7 +812,8 @@ func (r *replay) purges(ctx context.Context) error {
 		if err != nil || len(newer.Jobs) > 0 {
 			return false, cmp.Or[error](err, errNewerJobs)
 		}
-		if _, err = c.PurgeTenant(ctx, e.Tenant, r.op); errors.Is(err, ErrNotFound) {
+		_, err = c.PurgeTenant(ctx, e.Tenant, r.op)
+		if errors.Is(err, ErrNotFound) {
 			err = cmp.Or(c.inTx(ctx, func(q store.Querier) error { return c.store.NotePurge(ctx, q, e.Tenant, r.op.Actor, e.At) }), err)
 		}
 		return true, err

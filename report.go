@@ -102,7 +102,8 @@ func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 	var jobs []store.Job
 	var rows []store.Report
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		if jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id); err != nil || len(jobs) == 0 {
+		jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id)
+		if err != nil || len(jobs) == 0 {
 			return false, err
 		}
 		rows, err = c.store.Reports(ctx, from.Pool, id)
@@ -182,7 +183,8 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 		c.log.Warn("operation.warning", "action", "record reports", "jobId", batch[i].JobID, "warning",
 			"A recipient left one of a vendor's lists, and is suppressed in all categories because the job has none. Give list mail a category.")
 	}
-	if total = countRecorded(batch); total.Settled > 0 || c.cfg.ReportEvents && total.Stored > 0 {
+	total = countRecorded(batch)
+	if total.Settled > 0 || c.cfg.ReportEvents && total.Stored > 0 {
 		c.relays.wake(ctx)
 	}
 	return total, nil
@@ -299,7 +301,8 @@ func (c *Client) commitReportCalls(ctx context.Context, calls []*reportCall) (se
 	for _, call := range calls {
 		call.Err = err
 		if err == nil {
-			call.Result, all = all[:len(call.Request)], all[len(call.Request):]
+			call.Result = all[:len(call.Request)]
+			all = all[len(call.Request):]
 		}
 	}
 	return nil

@@ -154,7 +154,8 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 		return assumed
 	}
 	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(j.Tenant, j.Category))
-	if p = cmp.Or(p, new(category.Policy)); err != nil || p.Err != nil {
+	p = cmp.Or(p, new(category.Policy))
+	if err != nil || p.Err != nil {
 		r.note("The category's policy could not be read, so an unsubscribe link may be missing.")
 	}
 	assumed.PolicyZone = &p.TimeZone
@@ -167,7 +168,8 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 
 // render sets r.Message, and compares it with the record. set is nil if the job needs no templates.
 func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) error {
-	j, was := &r.Job, state.Rendering
+	j := &r.Job
+	was := state.Rendering
 	var link, version string
 	if was.LinkBytes > 0 {
 		link = shownLink + strings.Repeat("x", max(was.LinkBytes-len(shownLink), 0))
@@ -255,12 +257,14 @@ func replaceLink(payload, link []byte) []byte {
 		if i < 0 {
 			break
 		}
-		if at += i; !bytes.HasPrefix(payload[at:], link) {
+		at += i
+		if !bytes.HasPrefix(payload[at:], link) {
 			at++
 			continue
 		}
 		out = append(append(slices.Grow(out, len(payload)), payload[:at]...), shownLink...)
-		payload, at = payload[at+len(link):], 0
+		payload = payload[at+len(link):]
+		at = 0
 	}
 	if out == nil {
 		return payload

@@ -159,7 +159,8 @@ func wasWithdrawn(j *store.Job) bool {
 
 // warnOfRefusals counts the rejected items of a batch by their HTTP error codes, because the call itself succeeds.
 func (c *Client) warnOfRefusals(ctx context.Context, results []Scheduled) {
-	counts, total := map[string]int{}, 0
+	counts := map[string]int{}
+	total := 0
 	for i := range results {
 		if err := results[i].Err; err != nil {
 			counts[refusalCode(err)]++

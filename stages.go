@@ -46,7 +46,8 @@ func (c *Client) validateRecipient(n Notification) error {
 // validate runs the other stages at scheduling, which the similar jobs of a notice may share.
 func (c *Client) validate(n Notification) (err error) {
 	rendered := n
-	if rendered.Payload, err = c.renderAndCheck(n); err != nil {
+	rendered.Payload, err = c.renderAndCheck(n)
+	if err != nil {
 		return err
 	}
 	if c.cfg.Validate != nil {

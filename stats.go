@@ -281,7 +281,8 @@ func groupFailures(rows []store.FailureRow) Failures {
 		kind := &out.Kinds[place]
 		kind.Count++
 		if r.EndedAt.After(kind.LatestAt) || kind.Count == 1 {
-			kind.LatestAt, kind.JobID = utc(r.EndedAt), r.ID
+			kind.LatestAt = utc(r.EndedAt)
+			kind.JobID = r.ID
 		}
 	}
 	slices.SortStableFunc(out.Kinds, func(a, b FailureKind) int { return cmp.Compare(b.Count, a.Count) })

@@ -151,7 +151,8 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 			if errors.Is(err, pgx.ErrNoRows) { // a user's preference already stands for it
 				derived, failed := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{e.Address}})
 				if i := slices.IndexFunc(derived, func(d store.Suppression) bool { return d.SameScope(&e) }); i >= 0 {
-					stored, err = derived[i], failed
+					stored = derived[i]
+					err = failed
 				}
 			}
 			return listedSuppression(&secret, &stored), err
@@ -262,7 +263,8 @@ func (ss Suppressions) addAll(
 			return err
 		}
 		n, err := ss.c.store.AddSuppressions(ctx, q, fresh)
-		added, batch = added+n, batch[:0]
+		added = added + n
+		batch = batch[:0]
 		return err
 	}
 	var tenant *string // for the audit log, if all entries have the same
@@ -284,7 +286,9 @@ func (ss Suppressions) addAll(
 		} else if tenant != nil && (e.AllTenants || e.Tenant != *tenant) {
 			tenant = nil
 		}
-		if first, batch = false, append(batch, e); len(batch) == suppressionBatch {
+		first = false
+		batch = append(batch, e)
+		if len(batch) == suppressionBatch {
 			if err := flush(); err != nil {
 				return 0, 0, err
 			}
@@ -426,7 +430,8 @@ func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int,
 	if err := cmp.Or(filterErr, err); err != nil {
 		return nil, "", err
 	}
-	if limit = cmp.Or(limit, 50); limit < 1 || limit > 1000 {
+	limit = cmp.Or(limit, 50)
+	if limit < 1 || limit > 1000 {
 		return nil, "", invalid("Limit", "must be between 1 and 1,000")
 	}
 	rows, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, filter, before, limit+1)
@@ -485,7 +490,8 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 			}
 			chosen, err := ss.c.store.RemoveUserOptOuts(ctx, q, removal)
 			optOuts += chosen
-			if removed += chosen; err != nil || removed == 0 {
+			removed += chosen
+			if err != nil || removed == 0 {
 				return 0, err
 			}
 			return removed, ss.c.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
@@ -536,10 +542,12 @@ func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscript
 			if err != nil {
 				return Subscription{}, err
 			}
-			if e.Address, err = ss.linkAddress(ctx, q, &e, recipient); err != nil {
+			e.Address, err = ss.linkAddress(ctx, q, &e, recipient)
+			if err != nil {
 				return Subscription{}, err
 			}
-			e.Spelling, e.Event = address.Bare(recipient), ss.c.cfg.ReportEvents
+			e.Spelling = address.Bare(recipient)
+			e.Event = ss.c.cfg.ReportEvents
 			_, err = ss.c.store.AddSuppressions(ctx, q, []store.Suppression{e})
 			return subscriptionOf(&e, true), err
 		},

@@ -333,7 +333,8 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			t := c.limitsTarget(tenant, stored.Quotas)
 			t.Defaults = tenant == store.DefaultLimits && !reflect.ValueOf(stored.TenantLimits).IsZero()
 			if stored.Paused {
-				t.Items.Tenant, t.ItemsWarning = tenant, "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
+				t.Items.Tenant = tenant
+				t.ItemsWarning = "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
 			}
 			if tenant == store.DefaultLimits {
 				t.Waits = &diagnose.Waits{}
@@ -547,7 +548,8 @@ func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err 
 	if err != nil {
 		return page, err
 	}
-	if f.Tenant, err = c.narrow(p.Tenant); err != nil {
+	f.Tenant, err = c.narrow(p.Tenant)
+	if err != nil {
 		return page, err
 	}
 	limit := cmp.Or(p.Limit, maxUsagePage)

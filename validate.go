@@ -25,7 +25,8 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	if n.Fallback != nil {
 		return c.newJobWithFallback(n)
 	}
-	attemptsLeftOut, parkLeftOut := n.MaxAttempts == 0, n.OnAmbiguous == ""
+	attemptsLeftOut := n.MaxAttempts == 0
+	parkLeftOut := n.OnAmbiguous == ""
 	n.Priority = cmp.Or(n.Priority, PriorityNormal)
 	n.MaxAttempts = cmp.Or(n.MaxAttempts, c.cfg.MaxAttempts)
 	n.OnAmbiguous = cmp.Or(n.OnAmbiguous, c.cfg.OnAmbiguous)
@@ -273,7 +274,8 @@ func (c *Client) pack(job *store.NewJob, n Notification) error {
 		return invalid("Payload", err.Error())
 	}
 	if content.HasReference(n.Payload) {
-		job.Validate, job.Verdict = c.validatorFor(n, similar), similar.verdict
+		job.Validate = c.validatorFor(n, similar)
+		job.Verdict = similar.verdict
 	} else if err := c.validateOnce(n, similar); err != nil {
 		return err
 	}
@@ -395,7 +397,8 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 	}
 	similar.err = c.validate(n)
 	// The validators saw no message if the job cannot be rendered.
-	if similar.left--; similar.left > 0 && similar.err == nil && c.notice.renders(string(n.Channel), n.Payload) {
+	similar.left--
+	if similar.left > 0 && similar.err == nil && c.notice.renders(string(n.Channel), n.Payload) {
 		similar.left = 0
 	}
 	return similar.err

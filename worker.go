@@ -98,17 +98,20 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if wrap := testmode.Get(&cfg).Retry; wrap != nil {
 		w.retry = wrap(w.retry)
 	}
-	if w.allowed, err = w.allowlists(); err != nil {
+	w.allowed, err = w.allowlists()
+	if err != nil {
 		return nil, err
 	}
 	w.warnOfListMistakes()
 	if cfg.Publisher != nil {
-		if w.relay, err = cfg.newRelay(pool); err != nil {
+		w.relay, err = cfg.newRelay(pool)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if cfg.TenantWebhooks != nil {
-		if w.tenantRelay, err = cfg.newTenantRelay(pool); err != nil {
+		w.tenantRelay, err = cfg.newTenantRelay(pool)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -244,13 +247,15 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	}
 	defer closeLoads()
 	cfg := w.engineConfig(own, notifyRelays)
-	cfg.LoadPool, cfg.PayloadMemory = loads, w.cfg.PayloadMemoryBytes
+	cfg.LoadPool = loads
+	cfg.PayloadMemory = w.cfg.PayloadMemoryBytes
 	cfg.AdmitPool = own
 	if len(w.cfg.RateLimits) == 0 {
 		// Deliveries wait for admissions and suppression lookups, which therefore must not queue behind claims and
 		// outcomes. This pool connects on first use.
 		var closeAdmit func()
-		if cfg.AdmitPool, closeAdmit, err = w.openPool(ctx, 1); err != nil {
+		cfg.AdmitPool, closeAdmit, err = w.openPool(ctx, 1)
+		if err != nil {
 			return err
 		}
 		defer closeAdmit()

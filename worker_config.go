@@ -278,7 +278,8 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 		}
 	}
 	if cfg.BatchSize == 0 {
-		cfg.BatchSize, cfg.batchMost = max(100, cfg.Concurrency), maxBatch
+		cfg.BatchSize = max(100, cfg.Concurrency)
+		cfg.batchMost = maxBatch
 	}
 	cfg.PayloadMemoryBytes = cmp.Or(cfg.PayloadMemoryBytes, 32<<20)
 	cfg.PollInterval = cmp.Or(cfg.PollInterval, time.Second)
@@ -297,7 +298,8 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	}
 	if cfg.UnsubscribeURL != "" {
 		var err error
-		if cfg.UnsubscribeURL, err = baseurl.Parse(cfg.UnsubscribeURL); err != nil {
+		cfg.UnsubscribeURL, err = baseurl.Parse(cfg.UnsubscribeURL)
+		if err != nil {
 			return cfg, invalid("UnsubscribeURL", err.Error())
 		}
 	}
@@ -311,7 +313,8 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 func (cfg *WorkerConfig) usesOutbox() bool { return cfg.RecordEvents || cfg.TenantWebhooks == nil }
 
 func (cfg *WorkerConfig) applyProviderDefaults() {
-	cfg.Providers, cfg.byKey = maps.Clone(cfg.Providers), make(map[providerKey]ProviderConfig)
+	cfg.Providers = maps.Clone(cfg.Providers)
+	cfg.byKey = make(map[providerKey]ProviderConfig)
 	cfg.undeclaredTimeouts = make(map[providerKey]bool)
 	for channel, p := range cfg.Providers {
 		for _, m := range p.members() {

@@ -105,7 +105,8 @@ const (
 // list fills a page. One call to List scans for a limited time, so it can return a short page. ScannedTo is set only
 // if the page stays short. A search returns its first matches without waiting for more, because a provider ID usually has only one.
 func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool) (notifyq.Page, error) {
-	started, budget := time.Now(), pageScan
+	started := time.Now()
+	budget := pageScan
 	if further {
 		budget = longScan
 	}
@@ -113,7 +114,8 @@ func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool
 	for {
 		p.Limit = perPage - len(jobs)
 		page, err := req.client.List(ctx, p)
-		jobs, p.Cursor = append(jobs, page.Jobs...), page.Next
+		jobs = append(jobs, page.Jobs...)
+		p.Cursor = page.Next
 		if len(jobs) > 0 && p.Search != "" {
 			budget = pageScan
 		}

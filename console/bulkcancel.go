@@ -44,7 +44,8 @@ func (s *site) countCancel(req *request) error {
 		return req.redirect(f.URL("activity"))
 	}
 	page := cancelPage{filter: f}
-	if page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, DryRun: true}); err != nil {
+	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, DryRun: true})
+	if err != nil {
 		return err
 	}
 	req.render(http.StatusOK, "cancel", "Cancel "+page.Matched()+"?", page)
@@ -58,14 +59,17 @@ func (s *site) cancelMany(req *request) error {
 	if err != nil {
 		return err
 	}
-	f, form := parseFilter(req.r.URL.Query()), req.r.PostForm
-	f.Params.Error, f.Params.Cursor = form.Get("group"), form.Get("cursor")
+	f := parseFilter(req.r.URL.Query())
+	form := req.r.PostForm
+	f.Params.Error = form.Get("group")
+	f.Params.Cursor = form.Get("cursor")
 	f.Params.Until, err = time.Parse(time.RFC3339Nano, form.Get("counted"))
 	if err != nil || len(f.Errors) > 0 || f.Has("like") && f.Params.Error == "" {
 		return errNotCounted
 	}
 	page := cancelPage{filter: f, Done: true}
-	if page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, Operation: op}); err != nil {
+	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, Operation: op})
+	if err != nil {
 		return err
 	}
 	s.shared.invalidate()

@@ -110,7 +110,8 @@ func (c *chart) plot(s *timeSeries, top float64, legend func(tally) []legendItem
 	slot := 1 / percent(len(s.steps))
 	c.BarWidth = slot * 0.75
 	for i, t := range s.steps {
-		at, x := s.at(i), slot*percent(i)
+		at := s.at(i)
+		x := slot * percent(i)
 		if at.Truncate(s.period.tick).Equal(at) && x < lastTick {
 			c.XAxis = append(c.XAxis, tick{
 				At:    x + c.BarWidth/2,
@@ -122,7 +123,8 @@ func (c *chart) plot(s *timeSeries, top float64, legend func(tally) []legendItem
 			continue
 		}
 		b := bar{X: x, Tooltip: at.Format("Jan 2 15:04 UTC"), Partial: i == len(s.steps)-1}
-		items, y := legend(t), percent(1)
+		items := legend(t)
+		y := percent(1)
 		for layer, value := range values(t) {
 			b.Tooltip += "\n" + items[layer].Text
 			if value > 0 {
@@ -139,9 +141,11 @@ func shortNumber(n float64) string {
 	suffix := ""
 	switch {
 	case n >= 1e6:
-		n, suffix = n/1e6, "M"
+		n = n / 1e6
+		suffix = "M"
 	case n >= 1e3:
-		n, suffix = n/1e3, "k"
+		n = n / 1e3
+		suffix = "k"
 	}
 	return strconv.FormatFloat(n, 'f', -1, 64) + suffix
 }

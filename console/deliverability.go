@@ -57,7 +57,8 @@ func (s *site) deliverability(req *request) error {
 		}
 	}
 	if items := page.Counts.Value.Items; len(items) > maxDeliverabilityRows {
-		page.Counts.Value.Items, page.Omitted = items[:maxDeliverabilityRows], len(items)-maxDeliverabilityRows
+		page.Counts.Value.Items = items[:maxDeliverabilityRows]
+		page.Omitted = len(items) - maxDeliverabilityRows
 	}
 	req.render(page.status(), "deliverability", "Deliverability", page)
 	return nil
@@ -65,7 +66,8 @@ func (s *site) deliverability(req *request) error {
 
 // Jobs returns the URL of a row's jobs that have a delivery state. It is empty if the activity list cannot select them.
 func (p deliverabilityPage) Jobs(c notifyq.DeliverabilityCounts, state string) string {
-	group, category := cmp.Or(c.Group, p.Params.Group), cmp.Or(c.Category, p.Params.Category)
+	group := cmp.Or(c.Group, p.Params.Group)
+	category := cmp.Or(c.Category, p.Params.Category)
 	if p.By == "group" && group == "" || p.By == "category" && category == "" {
 		return ""
 	}

@@ -96,14 +96,17 @@ func tenantScope(tenant string) string {
 // erase only counts the jobs until the user has confirmed.
 func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page erasePage) (err error) {
 	title := "Erase this recipient?"
-	if page.Done = page.Has("confirmed"); page.Done {
-		if p.Operation, err = req.operation(); err != nil {
+	page.Done = page.Has("confirmed")
+	if page.Done {
+		p.Operation, err = req.operation()
+		if err != nil {
 			return err
 		}
 		title = "Recipient erased"
 		defer req.shared.invalidate()
 	}
-	if page.Users, _, err = req.findUsers(page.tenant, person.ListParams{Search: p.Recipient}); err != nil {
+	page.Users, _, err = req.findUsers(page.tenant, person.ListParams{Search: p.Recipient})
+	if err != nil {
 		return err
 	}
 	p.DryRun = !page.Done

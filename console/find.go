@@ -40,7 +40,8 @@ func (s *site) find(req *request) error {
 		return err
 	}
 	if cursor == "" {
-		if f.Users, _, err = req.findUsers(nil, person.ListParams{Search: f.Query}); err != nil {
+		f.Users, _, err = req.findUsers(nil, person.ListParams{Search: f.Query})
+		if err != nil {
 			return err
 		}
 	}

@@ -114,7 +114,8 @@ func (s *site) listGroups(req *request, page *groupPage) {
 		Prefix: cmp.Or(query.Get("prefix"), page.Name),
 		Cursor: query.Get("cursor"),
 	}
-	if page.Browse = params.Prefix+params.Cursor+query.Get("tenant") != ""; !page.Browse {
+	page.Browse = params.Prefix+params.Cursor+query.Get("tenant") != ""
+	if !page.Browse {
 		page.Recent = loadOne(req.ctx(), s.options.Logger, req.recentGroups)
 	}
 	page.Listed = loadOne(req.ctx(), s.options.Logger, func(ctx context.Context) ([]notifyq.GroupSummary, error) {
@@ -138,7 +139,8 @@ func (req *request) recentGroups(ctx context.Context) (latest []notifyq.Job, err
 	seen := map[[2]string]bool{}
 	for _, j := range page.Jobs {
 		if key := [2]string{j.Tenant, j.Group}; j.Group != "" && !seen[key] && len(latest) < maxRecentGroups {
-			latest, seen[key] = append(latest, j), true
+			latest = append(latest, j)
+			seen[key] = true
 		}
 	}
 	return latest, err

@@ -134,10 +134,12 @@ func truncate[T any](all []T, n int) (first []T, more int) {
 
 // Figures returns the cards that count the jobs.
 func (p *homePage) Figures() []figure {
-	all, c := statusFigures(p.Stats.Value.Jobs), p.Cancellations.Value
+	all := statusFigures(p.Stats.Value.Jobs)
+	c := p.Cancellations.Value
 	all[0].Note, all[1].Note = p.dueNote(), p.workersNote()
 	if last := &all[len(all)-1]; last.Count > 0 && (p.Cancellations.Unavailable || c.Capped) {
-		last.Text, last.Note = "Other", "in digests, not needed or cancelled"
+		last.Text = "Other"
+		last.Note = "in digests, not needed or cancelled"
 		return all
 	}
 	all = withRoutine(all, c.Digested, c.Unneeded)

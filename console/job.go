@@ -309,12 +309,15 @@ func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
 	case notifyq.CauseDigested:
 		return shownCause{*c, "jobs/" + job.DigestID.String(), "View the digest"}
 	case notifyq.CauseChannelPaused, notifyq.CauseChannelBudget, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
-		shown.Link, shown.To = "channels", "Channels and workers"
+		shown.Link = "channels"
+		shown.To = "Channels and workers"
 	case notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
-		shown.Link, shown.To = eventsOf(c.By), "View parked events"
+		shown.Link = eventsOf(c.By)
+		shown.To = "View parked events"
 	case notifyq.CauseProviderLeftAlone, notifyq.CauseCircuitOpen, notifyq.CauseThrottled:
 		if c.JobID != uuid.Nil && c.JobID != job.ID {
-			shown.Link, shown.To = "jobs/"+c.JobID.String(), "View the error"
+			shown.Link = "jobs/" + c.JobID.String()
+			shown.To = "View the error"
 		}
 	}
 	if req.viewer.Tenant != nil { // these links need access to all tenants

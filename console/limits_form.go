@@ -91,7 +91,8 @@ func (f limitsForm) limits() notifyq.TenantLimits {
 	for _, c := range capFields(&l.Caps) {
 		*c.Value = f.integer(c.Name, 64)
 	}
-	l.CountCopies, l.Exempt = f.Has("CountCopies"), strings.Fields(strings.ReplaceAll(f.Get("Exempt"), ",", " "))
+	l.CountCopies = f.Has("CountCopies")
+	l.Exempt = strings.Fields(strings.ReplaceAll(f.Get("Exempt"), ",", " "))
 	if days := f.decimal("Horizon", math.MaxInt16); days > 0 {
 		l.Horizon = time.Duration(max(math.Round(days*secondsPerDay), 1)) * time.Second
 	}

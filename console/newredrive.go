@@ -71,7 +71,8 @@ func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error 
 		showNewRedrive(req, f, nil)
 		return nil
 	}
-	p.DryRun, p.Operation = true, notifyq.Operation{}
+	p.DryRun = true
+	p.Operation = notifyq.Operation{}
 	counted, err := req.client.StartRedrive(req.ctx(), p)
 	switch refused := f.recordInvalid(err); {
 	case refused != nil:
@@ -86,12 +87,14 @@ func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error 
 
 // showNewRedrive renders the form, with a preview if counted is not nil.
 func showNewRedrive(req *request, f formData, counted *redrive) {
-	status, title := http.StatusOK, "New bulk redrive"
+	status := http.StatusOK
+	title := "New bulk redrive"
 	if counted != nil {
 		title = "Redrive " + counted.Chosen() + "?"
 	}
 	if len(f.Errors) > 0 {
-		status, title = http.StatusBadRequest, "Correct the highlighted fields"
+		status = http.StatusBadRequest
+		title = "Correct the highlighted fields"
 	}
 	req.render(status, "newredrive", title, struct {
 		formData

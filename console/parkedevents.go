@@ -56,7 +56,8 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 		events[i] = parkedEvent{page.Events[i]}
 	}
 	left, _ := strconv.ParseUint(query.Get("left"), 10, 31) // untrusted, but only displayed as a number
-	status, title := http.StatusOK, "Parked events"
+	status := http.StatusOK
+	title := "Parked events"
 	if p.Endpoint != "" {
 		title = "Parked events for " + p.Endpoint
 	}

@@ -55,7 +55,8 @@ func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
 	for _, p := range o.Health.Problems {
 		if g == nil || g.Level != levels[p.Level] {
 			g = &problemGroup{Level: levels[p.Level]}
-			groups, advice = append(groups, g), ""
+			groups = append(groups, g)
+			advice = ""
 		}
 		if p.Error != "" {
 			p.Text = strings.ReplaceAll(p.Text, "*", dots)
@@ -64,7 +65,8 @@ func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
 		if p.Level == notifyq.HealthWarning && shown.Link != "" {
 			advice = ""
 		} else {
-			shown.ShowAdvice, advice = p.Do != advice, p.Do
+			shown.ShowAdvice = p.Do != advice
+			advice = p.Do
 		}
 		switch g.Total++; {
 		case len(g.Shown) < problemsShown:

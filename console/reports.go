@@ -22,7 +22,8 @@ var reportLabels = map[notifyq.ReportKind]struct{ class, text string }{
 }
 
 func reportEntry(job *notifyq.Job, r notifyq.Report, revealed bool) timelineEntry {
-	label, isCopy := reportLabels[r.Kind], r.Address != job.Recipient
+	label := reportLabels[r.Kind]
+	isCopy := r.Address != job.Recipient
 	if !revealed {
 		r.Address, r.Detail = maskedRecipient(r.Address), maskedText(r.Detail)
 	}

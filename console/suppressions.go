@@ -82,7 +82,8 @@ func (s *site) addSuppression(req *request) error {
 	}
 	page, op := suppressionsPage{formData: f}, f.operation(req)
 	if len(f.Errors) == 0 {
-		if _, err = req.client.Suppressions().Add(req.ctx(), entry, op); err == nil {
+		_, err = req.client.Suppressions().Add(req.ctx(), entry, op)
+		if err == nil {
 			return req.done("suppressions", "suppressed")
 		}
 	}

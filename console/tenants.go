@@ -26,8 +26,10 @@ type tenantPage struct {
 
 // Input returns a field of the form. An empty one shows the limit that the tenant inherits.
 func (p *tenantPage) Input(kind, name, label string) input {
-	field, applied := p.limitsForm.Input(kind, name, label), p.Limits.Effective
-	applied.Horizon, applied.Weight = cmp.Or(applied.Horizon, notifyq.Horizon), max(applied.Weight, 1)
+	field := p.limitsForm.Input(kind, name, label)
+	applied := p.Limits.Effective
+	applied.Horizon = cmp.Or(applied.Horizon, notifyq.Horizon)
+	applied.Weight = max(applied.Weight, 1)
 	applied.Quotas = map[notifyq.Channel]notifyq.Quota{}
 	for channel := range p.Limits.Quotas { // the rows of the form
 		applied.Quotas[channel] = p.Limits.Effective.Quotas[channel]
@@ -59,7 +61,8 @@ func (u channelUsage) Month() periodUsage {
 
 func addQuotaUse(usage map[notifyq.Channel]channelUsage, t *notifyq.TenantSummary) {
 	for channel, u := range usage {
-		u.usedToday, u.usedThisMonth = t.QuotaUsedToday[channel], t.QuotaUsedThisMonth[channel]
+		u.usedToday = t.QuotaUsedToday[channel]
+		u.usedThisMonth = t.QuotaUsedThisMonth[channel]
 		usage[channel] = u
 	}
 }
@@ -98,7 +101,8 @@ func (req *request) showTenant(name string, form limitsForm) error {
 	page := &tenantPage{limitsForm: form, Limits: limits, Query: tenantQuery(name)}
 	err = page.loadUsage(req.ctx(), req.client)
 	logMissing(req.options.Logger, err)
-	page.NoUsage, page.Summary = err != nil, req.tenantSummary(name)
+	page.NoUsage = err != nil
+	page.Summary = req.tenantSummary(name)
 	for i := range page.Summary.Value {
 		addQuotaUse(page.Usage, &page.Summary.Value[i])
 	}
@@ -118,7 +122,8 @@ func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) erro
 		if err != nil {
 			return err
 		}
-		p.Days, params.Cursor = append(p.Days, page.Items...), page.Next
+		p.Days = append(p.Days, page.Items...)
+		params.Cursor = page.Next
 	}
 	slices.SortStableFunc(p.Days, func(x, y notifyq.DailyUsage) int { return y.Day.Compare(x.Day) })
 	p.Usage = make(map[notifyq.Channel]channelUsage)
@@ -146,8 +151,10 @@ func (s *site) saveLimits(req *request) error {
 	if err != nil {
 		return err
 	}
-	name, form := req.r.URL.Query().Get("name"), limitsForm{data}
-	limits, op := form.limits(), form.operation(req)
+	name := req.r.URL.Query().Get("name")
+	form := limitsForm{data}
+	limits := form.limits()
+	op := form.operation(req)
 	var warning string
 	if len(form.Errors) == 0 {
 		_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {

@@ -54,11 +54,13 @@ func (req *request) visibleUser(tenant, id string) string {
 
 // findUsers searches the users that the viewer may see. A tenant narrows the search.
 func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
-	d, own := req.directory(), req.usersTenant()
+	d := req.directory()
+	own := req.usersTenant()
 	if d == nil || tenant != nil && own != nil && *tenant != *own {
 		return nil, "", nil
 	}
-	if tenant = cmp.Or(tenant, own); tenant != nil {
+	tenant = cmp.Or(tenant, own)
+	if tenant != nil {
 		d = d.In(*tenant)
 	}
 	p.AllTenants = tenant == nil
@@ -139,7 +141,8 @@ func listUsers(req *request) (err error) {
 		return errNoUsers
 	}
 	page := usersPage{OnlyDefault: req.usersTenant() != req.viewer.Tenant}
-	if page.formData, err = req.formData(); err != nil {
+	page.formData, err = req.formData()
+	if err != nil {
 		return err
 	}
 	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), person.ListParams{Search: page.text("q"), Cursor: page.Get("cursor")})

@@ -128,14 +128,16 @@ type webhookRequest struct {
 func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 	return func(req *request) (err error) {
 		w := &webhookRequest{request: req, endpoints: req.webhooksOf(req.r.URL.Query().Get("tenant"))}
-		if w.hook.WebhookEndpoint, err = w.endpoints.Get(req.ctx(), req.r.PathValue("name")); err != nil {
+		w.hook.WebhookEndpoint, err = w.endpoints.Get(req.ctx(), req.r.PathValue("name"))
+		if err != nil {
 			return missing(err, errNoWebhook)
 		}
 		w.fields = formData{url.Values{}, map[string]string{}}
 		if req.r.Method != http.MethodPost {
 			return serve(w)
 		}
-		if w.op, err = req.operation(); err != nil {
+		w.op, err = req.operation()
+		if err != nil {
 			return err
 		}
 		w.fields.Values = req.r.PostForm

@@ -26,7 +26,8 @@ func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) e
 		httpserver.Explain(r.Context(), err.Error())
 		return internalError()
 	}
-	scope, named := Scope(e.Scope), ""
+	scope := Scope(e.Scope)
+	named := ""
 	if e.AnyTenant && r.URL.RawQuery != "" {
 		named = r.URL.Query().Get("tenant")
 	}
@@ -58,7 +59,8 @@ func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) e
 	c.ChangesUsers = id.allows(ScopeUsers)
 	c.ListsUsers = id.allows(ScopeRead) && id.allows(ScopeUsers)
 	if !id.AllTenants {
-		c.Client, c.Tenant = c.Client.ForTenant(id.Tenant), id.Tenant
+		c.Client = c.Client.ForTenant(id.Tenant)
+		c.Tenant = id.Tenant
 	}
 	if named != "" { // a tenant's caller that names another tenant gets a client that refuses every call
 		c.Client = c.Client.ForTenant(named)

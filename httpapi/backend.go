@@ -132,7 +132,8 @@ func (a *apiHandler) rotateKey(ctx context.Context, c *route.Call) (route.Reply,
 	if err := c.Decode(&b); err != nil {
 		return route.Reply{}, err
 	}
-	tenant, name := c.Request.PathValue("tenant"), c.Request.PathValue("name")
+	tenant := c.Request.PathValue("tenant")
+	name := c.Request.PathValue("name")
 	key, secret, err := c.Client.TenantKeys().Rotate(ctx, tenant, name, b.GraceSeconds.Duration(), c.Operation(b.Reason))
 	return route.Reply{Body: encodeKey(&key, secret)}, a.afterKeyChange(ctx, err)
 }

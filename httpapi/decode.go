@@ -174,10 +174,12 @@ func unknownRule(kind, name string, known []string) string {
 // didYouMean suggests the known name that was most likely intended, if there is one.
 func didYouMean(name string, known []string) string {
 	name = strings.ToLower(strings.NewReplacer("_", "", "-", "", " ", "").Replace(name[:min(len(name), 64)]))
-	best, least := synonyms[name], min(2, len(name)/3)+1
+	best := synonyms[name]
+	least := min(2, len(name)/3) + 1
 	for _, k := range known {
 		if distance := suggest.Distance(name, strings.ToLower(k)); distance < least {
-			best, least = k, distance
+			best = k
+			least = distance
 		}
 	}
 	if best == "" || !slices.Contains(known, best) {

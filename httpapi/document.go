@@ -132,7 +132,8 @@ func (a *apiHandler) documentForEndUsers(e *route.Route) *huma.Operation {
 		Description: "An expiring token for one user. It is not an API key.",
 	}
 	op := a.document(e)
-	op.Description, op.Security = e.Op.Description, []map[string][]string{{userScheme: {}}}
+	op.Description = e.Op.Description
+	op.Security = []map[string][]string{{userScheme: {}}}
 	return op
 }
 
@@ -195,7 +196,8 @@ func (a *apiHandler) documentReadOnly(request *huma.Schema, response reflect.Typ
 	for name, property := range a.huma.OpenAPI().Components.Schemas.SchemaFromRef(a.schemaOf(response).Ref).Properties {
 		if request.Properties[name] == nil && name != "secret" {
 			readOnly := *property
-			readOnly.ReadOnly, readOnly.Nullable = true, property.Ref == ""
+			readOnly.ReadOnly = true
+			readOnly.Nullable = property.Ref == ""
 			request.Properties[name] = &readOnly
 		}
 	}
@@ -393,7 +395,8 @@ const aboutWebhooks = "Sent to the operator's webhook and to tenants' endpoints,
 
 // documentWebhooks describes the requests that workers send, by topic.
 func (a *apiHandler) documentWebhooks() {
-	job, report := a.schemaOf(reflect.TypeFor[api.JobWebhook]()), a.schemaOf(reflect.TypeFor[api.ReportWebhook]())
+	job := a.schemaOf(reflect.TypeFor[api.JobWebhook]())
+	report := a.schemaOf(reflect.TypeFor[api.ReportWebhook]())
 	suppression := a.schemaOf(reflect.TypeFor[api.SuppressionWebhook]())
 	webhooks := map[string]*huma.PathItem{}
 	add := func(topic, summary string, body *huma.Schema) {

@@ -155,10 +155,12 @@ func (a *apiHandler) admit(w http.ResponseWriter, r *http.Request, e *route.Rout
 		}
 		return quotaProblem(err)
 	}
-	if c.Query, err = readQuery(r.URL.RawQuery, e.Query); err != nil {
+	c.Query, err = readQuery(r.URL.RawQuery, e.Query)
+	if err != nil {
 		return err
 	}
-	if c.Body, err = readBody(w, r, e, q); err != nil {
+	c.Body, err = readBody(w, r, e, q)
+	if err != nil {
 		return err
 	}
 	var object []byte

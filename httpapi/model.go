@@ -133,7 +133,8 @@ func (d *decoder) object(whole, prefix string, object []byte, into reflect.Value
 	unknown := "" // the rule for the first one. Reporting all would let a small request cause a large response
 	count := 0
 	for name, value := range strictjson.Members(object) {
-		if count++; count > maxMembers {
+		count++
+		if count > maxMembers {
 			break
 		}
 		if i := slices.Index(known.names, name); i >= 0 {
@@ -334,7 +335,8 @@ func (d *decoder) byChannel(field string, object []byte, m *member, into reflect
 	into.Set(reflect.MakeMap(into.Type()))
 	faults := len(d.broken)
 	for name, value := range strictjson.Members(object) {
-		channel, entry := d.channel(field, name), field
+		channel := d.channel(field, name)
+		entry := field
 		if identifier.MatchString(string(channel)) { // another name could be an address
 			entry += "." + string(channel)
 		}

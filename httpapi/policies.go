@@ -203,7 +203,8 @@ func dryRunPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 			}
 			p = stored.Policy
 			if !stored.Override && !actsAsOperator(c) { // a first override does not copy these
-				p.Essential, p.ExpireAfter = false, 0
+				p.Essential = false
+				p.ExpireAfter = 0
 			}
 		}
 		apply(&p)
@@ -222,7 +223,8 @@ func withPolicy(ctx context.Context, c *route.Call, use func(apply func(*notifyq
 			reason, err = decodePolicy(c, new(notifyq.Policy), channels...)
 		}
 	}
-	if err = cmp.Or(err, checkPolicyIdentity(c)); err == nil {
+	err = cmp.Or(err, checkPolicyIdentity(c))
+	if err == nil {
 		done, err = use(func(p *notifyq.Policy) { _, _ = decodePolicy(c, p, channels...) }, reason)
 	}
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {

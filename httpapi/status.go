@@ -60,10 +60,12 @@ func (a *apiHandler) statusRoutes() []route.Route {
 
 func (a *apiHandler) getStatus(ctx context.Context, c *route.Call) (_ route.Reply, err error) {
 	var p notifyq.HealthParams
-	if p.LagWarning, err = readLag(c.Query, "lagWarningSeconds"); err != nil {
+	p.LagWarning, err = readLag(c.Query, "lagWarningSeconds")
+	if err != nil {
 		return route.Reply{}, err
 	}
-	if p.LagCritical, err = readLag(c.Query, "lagCriticalSeconds"); err != nil {
+	p.LagCritical, err = readLag(c.Query, "lagCriticalSeconds")
+	if err != nil {
 		return route.Reply{}, err
 	}
 	p.Timeout = a.cfg.Timeout

@@ -334,7 +334,8 @@ func (a *apiHandler) exportSuppressions(ctx context.Context, c *route.Call) (rou
 }
 
 func readSuppressionType(query url.Values, into *notifyq.SuppressionReason) error {
-	if *into = normalize(query.Get("type"), suppressionTypes); query.Has("type") && !slices.Contains(suppressionTypes, *into) {
+	*into = normalize(query.Get("type"), suppressionTypes)
+	if query.Has("type") && !slices.Contains(suppressionTypes, *into) {
 		return invalidRequest("type", "must be bounce, invalid, complaint, unsubscribe, stop or manual")
 	}
 	return nil
@@ -342,7 +343,8 @@ func readSuppressionType(query url.Values, into *notifyq.SuppressionReason) erro
 
 func readTimeParameter(query url.Values, name string, into *time.Time) error {
 	var ok bool
-	if *into, ok = parseTime(query.Get(name)); query.Has(name) && !ok {
+	*into, ok = parseTime(query.Get(name))
+	if query.Has(name) && !ok {
 		return invalidRequest(name, timeRule)
 	}
 	return nil

@@ -89,7 +89,8 @@ func parseAddress(field string, value []byte, read mailboxReader) (a Address, er
 		text, _ := parseString(field, value)
 		a, err = splitName(text, read)
 	case '{':
-		if a, err = parseAddressObject(field, value); err != nil {
+		a, err = parseAddressObject(field, value)
+		if err != nil {
 			return Address{}, err
 		}
 		a, err = a.normalize()
@@ -127,7 +128,8 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 			if err != nil {
 				return nil, err
 			}
-			if list = append(list, a); len(list) > limit {
+			list = append(list, a)
+			if len(list) > limit {
 				break
 			}
 		}
@@ -138,7 +140,8 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 			if err != nil {
 				return nil, invalid(field, err.Error())
 			}
-			if list = append(list, a); len(list) > limit {
+			list = append(list, a)
+			if len(list) > limit {
 				break
 			}
 		}

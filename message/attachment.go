@@ -118,7 +118,8 @@ func parseAttachment(field string, object []byte) (a Attachment, err error) {
 	if err != nil {
 		return a, err
 	}
-	a.Name, a.ContentID = texts["name"], strings.TrimPrefix(strings.Trim(texts["contentId"], "<>"), "cid:")
+	a.Name = texts["name"]
+	a.ContentID = strings.TrimPrefix(strings.Trim(texts["contentId"], "<>"), "cid:")
 	disposition := "attachment"
 	if a.ContentID != "" {
 		disposition = "inline"
@@ -133,7 +134,8 @@ func parseAttachment(field string, object []byte) (a Attachment, err error) {
 	case texts["disposition"] != "" && !strings.EqualFold(texts["disposition"], disposition):
 		return a, invalid(field+".disposition", "must be inline with a contentId, and attachment without one")
 	}
-	if a.Type, err = parseMediaType(field+".type", texts["type"]); err != nil {
+	a.Type, err = parseMediaType(field+".type", texts["type"])
+	if err != nil {
 		return a, err
 	}
 	a.Content, err = parseContent(field+".content", content)
@@ -158,7 +160,8 @@ func parseMediaType(field, s string) (string, error) {
 		return s, nil
 	}
 	delete(params, "name") // providers add the attachment's name
-	if s = mime.FormatMediaType(base, params); s == "" || len(s) > maxMediaTypeBytes {
+	s = mime.FormatMediaType(base, params)
+	if s == "" || len(s) > maxMediaTypeBytes {
 		return "", invalid(field, "must have valid parameters and be at most 255 bytes")
 	}
 	return s, nil

@@ -76,7 +76,8 @@ func parseSenderEntry(entry string) (string, error) {
 // Choose returns the sender for an email of tenant whose payload requests from, which may be zero. warning is set if
 // the configured sender replaces from, and is meant for notifyq.Receipt.Warning.
 func (s *Senders) Choose(tenant string, from, configured Address) (sender Address, warning string, err error) {
-	list, domain := s.list(tenant), mailaddr.Domain(from.Email)
+	list := s.list(tenant)
+	domain := mailaddr.Domain(from.Email)
 	switch {
 	case from == Address{}:
 		return configured, "", nil

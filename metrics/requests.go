@@ -58,7 +58,8 @@ func (c *Collector) InstrumentHandler(next http.Handler) http.Handler {
 func (q *requests) count(pattern string, code int, took time.Duration) {
 	method, route, found := strings.Cut(pattern, " ")
 	if !found {
-		method, route = other, other
+		method = other
+		route = other
 	}
 	if code == 0 {
 		code = http.StatusOK

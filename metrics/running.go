@@ -45,7 +45,8 @@ func (r *running) add(m *member) (remove func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.members = append(r.members, m)
-	r.removed.hasWorker, r.removed.hasRelay = r.removed.hasWorker || m.worker, true
+	r.removed.hasWorker = r.removed.hasWorker || m.worker
+	r.removed.hasRelay = true
 	return sync.OnceFunc(func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -58,7 +59,8 @@ func (r *running) totals() *totals {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	t := r.removed
-	t.Deliveries, t.Doubted = maps.Clone(t.Deliveries), map[notifyq.Channel]bool{}
+	t.Deliveries = maps.Clone(t.Deliveries)
+	t.Doubted = map[notifyq.Channel]bool{}
 	var draining []*notifyq.WorkerStats
 	active := false
 	for _, m := range r.members {

@@ -45,7 +45,8 @@ const tryLockSQL = "select pg_catalog.pg_try_advisory_lock($1)"
 
 // poll tries to acquire an advisory lock until the deadline.
 func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline time.Time) error {
-	pause, notice := firstPoll, time.Now()
+	pause := firstPoll
+	notice := time.Now()
 	for {
 		var taken bool
 		if err := conn.QueryRow(ctx, tryLockSQL, key).Scan(&taken); err != nil {

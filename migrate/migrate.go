@@ -133,11 +133,13 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 		return Result{}, err
 	}
 	// The previous lock holder may have migrated the schema already.
-	if version, err = preflight(ctx, conn, opts); err != nil {
+	version, err = preflight(ctx, conn, opts)
+	if err != nil {
 		return Result{}, err
 	}
 	if version == 0 {
-		if version, err = restoreVersion(ctx, conn, opts); err != nil {
+		version, err = restoreVersion(ctx, conn, opts)
+		if err != nil {
 			return Result{}, err
 		}
 	}

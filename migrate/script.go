@@ -45,7 +45,8 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 	}
 	var b strings.Builder
 	title := fmt.Sprintf("Upgrades notifyq's schema from version %d to %d.", opts.From, schema.Version)
-	first, last := requireVersionSQL(valid.Schema, all[:opts.From]), setVersionSQL(valid.Schema, schema.Version)
+	first := requireVersionSQL(valid.Schema, all[:opts.From])
+	last := setVersionSQL(valid.Schema, schema.Version)
 	if opts.From >= usersVersion {
 		last += "\n" + forCopiedSQL(valid.Schema, "raise warning '"+copiedWarning+": %; to remove it, run: %', g.role, g.remedy")
 	}

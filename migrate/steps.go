@@ -73,7 +73,8 @@ func runInSteps(m *migrate.Migrator, opts Options, from int) {
 }
 
 func runSteps(migration *migrate.Migration, opts Options, steps []step) {
-	migration.UpSQL, migration.DisableFuncTx = "", true
+	migration.UpSQL = ""
+	migration.DisableFuncTx = true
 	migration.UpFunc = func(ctx context.Context, conn *pgx.Conn) error {
 		for _, s := range steps {
 			started := time.Now()

@@ -70,7 +70,8 @@ func (s HTTPService) Open(t *testing.T) ProviderHarness {
 	h.address = ln.Addr().String()
 	h.serve(ln)
 	t.Cleanup(h.stop)
-	if h.provider, err = s.Provider("http://" + h.address + "/" + Canary); err != nil {
+	h.provider, err = s.Provider("http://" + h.address + "/" + Canary)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if p, ok := h.provider.(interface{ CloseIdleConnections() }); ok {
@@ -115,7 +116,8 @@ func (h *httpHarness) Requests() []Request {
 
 func (h *httpHarness) Behave(b Behaviour) bool {
 	h.mu.Lock()
-	h.now, h.variant = b, nil
+	h.now = b
+	h.variant = nil
 	stopped := h.server == nil
 	h.mu.Unlock()
 	switch {
@@ -136,7 +138,8 @@ func (h *httpHarness) Behave(b Behaviour) bool {
 func (h *httpHarness) respondWith(b Behaviour, response HTTPAnswer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.now, h.variant = b, &response
+	h.now = b
+	h.variant = &response
 }
 
 func (h *httpHarness) serve(ln net.Listener) {
@@ -147,7 +150,8 @@ func (h *httpHarness) serve(ln net.Listener) {
 	}
 	done := make(chan struct{})
 	h.mu.Lock()
-	h.server, h.done = server, done
+	h.server = server
+	h.done = done
 	h.mu.Unlock()
 	go func() {
 		defer close(done)
@@ -157,7 +161,8 @@ func (h *httpHarness) serve(ln net.Listener) {
 
 func (h *httpHarness) stop() {
 	h.mu.Lock()
-	server, done := h.server, h.done
+	server := h.server
+	done := h.done
 	h.server = nil
 	h.mu.Unlock()
 	if server != nil {
@@ -174,7 +179,8 @@ func (h *httpHarness) record(r *http.Request, body []byte) (Behaviour, HTTPAnswe
 		items, accepted = h.Batch(r, body)
 	}
 	if len(items) == 0 {
-		items, accepted = []Request{h.Request(r, body)}, h.Answers[Accepts]
+		items = []Request{h.Request(r, body)}
+		accepted = h.Answers[Accepts]
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -277,7 +277,8 @@ func checkEndpoint(tr *trial) {
 	for _, e := range append(poison(), uglyEvent()) {
 		later := e.again()
 		later.ID = newEvent("", "", nil).ID
-		first, second := publisher.Endpoint(e.Event), publisher.Endpoint(later.Event)
+		first := publisher.Endpoint(e.Event)
+		second := publisher.Endpoint(later.Event)
 		switch {
 		case first != second:
 			tr.faultf("Endpoint returned different values for the same topic, key and body: %+v, %+v", first, second)

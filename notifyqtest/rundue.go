@@ -45,7 +45,8 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	cfg.PollOnly = true
 	cfg.RecoveryInterval = maintainEvery
 	if cfg.Publisher != nil {
-		cfg.Relay.PollInterval, cfg.Relay.Retry = pollEvery, notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
+		cfg.Relay.PollInterval = pollEvery
+		cfg.Relay.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
 	}
 	cfg.Providers = maps.Clone(cfg.Providers)
 	for channel, p := range cfg.Providers {
@@ -144,7 +145,8 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 		left, err := dueJobs(ctx, queue, pool, channels, hooks)
 		if err == nil && left == 0 && cfg.RequestEvents {
 			var due bool
-			if due, err = queue.RequestEventsDue(ctx, pool); due {
+			due, err = queue.RequestEventsDue(ctx, pool)
+			if due {
 				left = 1
 			}
 		}

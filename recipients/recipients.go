@@ -132,7 +132,8 @@ func isIgnored(r rune) bool {
 func withoutAlias(name, domain string) (string, string) {
 	plain, _, _ := strings.Cut(name, "+")
 	if domain == "gmail.com" || domain == "googlemail.com" {
-		plain, domain = strings.ReplaceAll(plain, ".", ""), "gmail.com"
+		plain = strings.ReplaceAll(plain, ".", "")
+		domain = "gmail.com"
 	}
 	return cmp.Or(plain, name), domain
 }

@@ -86,12 +86,14 @@ func (l *authLog) due(provider string, authentic bool, now time.Time) bool {
 	s := l.providers[provider]
 	due := now.Sub(s.writtenAt) >= authWriteEvery
 	if authentic {
-		s.authenticAt, due = now, due || s.rejected
+		s.authenticAt = now
+		due = due || s.rejected
 	} else {
 		due = due && now.Sub(s.authenticAt) >= trustedFor
 	}
 	if due {
-		s.writtenAt, s.rejected = now, !authentic
+		s.writtenAt = now
+		s.rejected = !authentic
 	}
 	l.providers[provider] = s
 	return due

@@ -9,7 +9,8 @@ import (
 
 // describe adds a failure to a report, and makes a vendor's hard bounce soft if the failure has another cause.
 func describe(r *notifyq.Report, f bounce.Failure) {
-	r.Code, r.Detail = cmp.Or(f.Code(), r.Code), cmp.Or(f.Diagnostic, r.Detail)
+	r.Code = cmp.Or(f.Code(), r.Code)
+	r.Detail = cmp.Or(f.Diagnostic, r.Detail)
 	if r.Kind == notifyq.ReportBounced && !f.Hard(true) {
 		r.Kind = notifyq.ReportSoftBounced
 	}

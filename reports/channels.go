@@ -15,7 +15,8 @@ import (
 
 // setChannels validates and copies the channels of cfg. The handler's sources must be complete.
 func (h *handler) setChannels(cfg Config) error {
-	h.channels, h.served = slices.Clone(cfg.Channels), map[string][]notifyq.Channel{}
+	h.channels = slices.Clone(cfg.Channels)
+	h.served = map[string][]notifyq.Channel{}
 	for provider, channels := range cfg.ProviderChannels {
 		if h.sources[provider].channel == "" && provider != "other" {
 			return invalid("ProviderChannels", `must name only vendors that have a secret, such as "twilio", or "other"`)
@@ -56,7 +57,8 @@ func (h *handler) otherChannels(ctx context.Context, provider string, home notif
 	channels = slices.Clone(h.channels)
 	if client, ok := h.client.(*notifyq.Client); ok {
 		var known []string
-		if known, err = core.Of(client).KnownChannels(ctx); err != nil {
+		known, err = core.Of(client).KnownChannels(ctx)
+		if err != nil {
 			err = fmt.Errorf("find subchannels: %w", err)
 		}
 		for _, name := range known {

@@ -128,7 +128,8 @@ func decode[T any](body []byte) (v T, err error) {
 // decodeLists is decode for an event with lists, such as its recipients. It counts their entries before it allocates them.
 func decodeLists[T any](body []byte) (v T, err error) {
 	const depth = 3 // of the deepest list that is decoded
-	if body = trim(body); json.Valid(body) && hasLongList(body, depth) {
+	body = trim(body)
+	if json.Valid(body) && hasLongList(body, depth) {
 		return v, invalid("body", fmt.Sprintf("must have at most %d entries in a list", notifyq.MaxReports))
 	}
 	return decode[T](body)
@@ -147,7 +148,8 @@ func hasLongList(value []byte, depth int) bool {
 
 // decodeBatch splits a JSON array into its events.
 func decodeBatch(body []byte) ([][]byte, error) {
-	if body = trim(body); !json.Valid(body) || body[0] != '[' {
+	body = trim(body)
+	if !json.Valid(body) || body[0] != '[' {
 		return nil, invalid("body", "must be a valid JSON array in UTF-8")
 	}
 	if strictjson.LongerThan(body, notifyq.MaxReports) {

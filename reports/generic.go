@@ -45,7 +45,8 @@ func (g generic) parse(_ context.Context, r *request) ([]notifyq.Report, error) 
 	}
 	reports := make([]notifyq.Report, len(events))
 	for i, event := range events {
-		if reports[i], err = g.report(fmt.Sprintf("reports[%d]", i), event); err != nil {
+		reports[i], err = g.report(fmt.Sprintf("reports[%d]", i), event)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -84,17 +85,20 @@ func (g generic) report(path string, object []byte) (r notifyq.Report, err error
 	if kind == "" {
 		return r, invalid(path+".kind", "is required")
 	}
-	if r.JobID = jobID(job); job != "" && r.JobID == uuid.Nil {
+	r.JobID = jobID(job)
+	if job != "" && r.JobID == uuid.Nil {
 		return r, invalid(path+".jobId", "must be a UUID")
 	}
-	if r.At = zonedTime(at); at != "" && r.At.IsZero() {
+	r.At = zonedTime(at)
+	if at != "" && r.At.IsZero() {
 		return r, invalid(path+".at", "must be an RFC 3339 time, such as 2030-01-31T09:00:00Z")
 	}
 	n, err := strconv.ParseFloat(cmp.Or(seconds, "0"), 64) // some languages write 60 as 60.0
 	if err != nil || n != math.Trunc(n) || n < 0 || n > float64(maxSuppressSeconds) {
 		return r, invalid(path+".suppressForSeconds", fmt.Sprintf("must be a whole number from 0 to %d", maxSuppressSeconds))
 	}
-	r.Kind, r.SuppressFor = genericKind(kind), time.Duration(n)*time.Second
+	r.Kind = genericKind(kind)
+	r.SuppressFor = time.Duration(n) * time.Second
 	switch {
 	case r.Kind == "", job != "":
 	case r.Address == "" && r.ProviderID == "":

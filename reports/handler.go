@@ -138,8 +138,10 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 	var positions []int
 	for i, r := range events {
 		if r.Kind != "" {
-			r.Provider, r.Channel = cmp.Or(r.Provider, provider), cmp.Or(r.Channel, channel)
-			reports, positions = append(reports, r), append(positions, i)
+			r.Provider = cmp.Or(r.Provider, provider)
+			r.Channel = cmp.Or(r.Channel, channel)
+			reports = append(reports, r)
+			positions = append(positions, i)
 		}
 	}
 	counts := result{Skipped: len(events) - len(reports)}

@@ -191,7 +191,8 @@ func recipientGroups(status string) (groups []fields) {
 	finish := func() {
 		if group["action"] != "" {
 			group[extensionFields] = strings.Join(replies, " ")
-			groups, group = append(groups, group), fields{}
+			groups = append(groups, group)
+			group = fields{}
 		}
 		replies = nil
 	}
@@ -224,7 +225,8 @@ func recipientGroups(status string) (groups []fields) {
 
 // recipientStatus converts the fields about one recipient, and what the rest of the mail says about it.
 func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []notifyq.Report {
-	original, final := statusAddress(group["original-recipient"]), statusAddress(group["final-recipient"])
+	original := statusAddress(group["original-recipient"])
+	final := statusAddress(group["final-recipient"])
 	f := bounce.Failure{
 		Status:     group["status"],
 		Diagnostic: cmp.Or(group["diagnostic-code"], listed.diagnostic),

@@ -70,7 +70,8 @@ func parseNotice(header fields, text string) (n notice) {
 func cutAnnouncement(text string) (action, rest string) {
 	action, at := "failed", failureSentence().FindStringIndex(text)
 	if delay := delaySentence().FindStringIndex(text); delay != nil && (at == nil || delay[0] < at[0]) {
-		action, at = "delayed", delay
+		action = "delayed"
+		at = delay
 	}
 	if at == nil {
 		return "", ""
@@ -99,7 +100,8 @@ func listFailures(text string) (failures []listedFailure) {
 			addr = match[2]
 			start = end + len(match[0]) - len(match[3])
 		}
-		end, afterBlank = end+len(line), strings.TrimSpace(line) == ""
+		end = end + len(line)
+		afterBlank = strings.TrimSpace(line) == ""
 	}
 	if start >= 0 {
 		failures = append(failures, newListedFailure(addr, text[start:]))

@@ -82,7 +82,8 @@ func noticeLines(text string) (lines []string) {
 		if inSummary && (words == "" || indentOf(line) > 0) {
 			continue
 		}
-		if inSummary = !afterAddress && headerSummary().MatchString(words); inSummary {
+		inSummary = !afterAddress && headerSummary().MatchString(words)
+		if inSummary {
 			continue
 		}
 		isRule := strings.HasPrefix(words, "---")
@@ -94,7 +95,8 @@ func noticeLines(text string) (lines []string) {
 		case isRule, returnedStart().MatchString(words):
 			return lines
 		}
-		lines, afterAddress = append(lines, line), afterAddress || strings.Contains(line, "@")
+		lines = append(lines, line)
+		afterAddress = afterAddress || strings.Contains(line, "@")
 	}
 	return lines
 }
@@ -145,12 +147,14 @@ type passageReader struct {
 }
 
 func (r *passageReader) read(line string) {
-	words, indent := strings.TrimSpace(line), indentOf(line)
+	words := strings.TrimSpace(line)
+	indent := indentOf(line)
 	at := r.findAddress(words)
 	isEntry := at != nil && entryLabel().MatchString(words[:at[0]]) && !strings.HasPrefix(words, "<<<")
 	switch {
 	case words == "":
-		r.adjacent, r.inAdvice = false, false
+		r.adjacent = false
+		r.inAdvice = false
 	case r.localPart != "" && indent > 0 && strings.EqualFold(words, r.localPart): // Exim omits its own domain
 		r.start(r.only, "", indent)
 	case r.adjacent && indent > r.last.indent && !r.namesOther(words, r.last.address):
@@ -161,10 +165,12 @@ func (r *passageReader) read(line string) {
 	case isEntry:
 		r.start(words[at[0]:at[1]], strings.TrimLeft(words[at[1]:], `>"'*:;.- `), indent)
 	case r.inAdvice || advice().MatchString(words) || strings.Contains(strings.ToLower(words), "subject"):
-		r.adjacent, r.listing = false, false
+		r.adjacent = false
+		r.listing = false
 		r.inAdvice = true
 		if strings.HasSuffix(words, ":") && !strings.ContainsAny(words, `"“`) { // a list of possible replies may follow
-			r.last, r.leading = nil, r.leading || len(r.passages) == 0 && !r.several
+			r.last = nil
+			r.leading = r.leading || len(r.passages) == 0 && !r.several
 		}
 	case at != nil && sendmailVerdict().MatchString(words):
 		r.readVerdict(words[at[0]:at[1]], words, indent)
@@ -215,7 +221,8 @@ func (r *passageReader) start(addr, words string, indent int) {
 	r.passages = append(r.passages, p)
 	r.last = p
 	r.listing = true
-	r.replied, r.inAdvice = false, false
+	r.replied = false
+	r.inAdvice = false
 	r.received = nil
 	r.extend(words)
 }
@@ -232,7 +239,8 @@ func (r *passageReader) readVerdict(addr, words string, indent int) {
 }
 
 func (r *passageReader) extend(words string) {
-	r.adjacent, r.strayed = true, false
+	r.adjacent = true
+	r.strayed = false
 	if words != "" {
 		r.last.lines = append(r.last.lines, words)
 		r.listing, r.replied = false, r.replied || replyCode().MatchString(words)
@@ -252,18 +260,21 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 	case r.adjacent && unfinishedReply().MatchString(r.last.lastLine()):
 		r.extend(words)
 	case r.several && r.replied && strings.HasPrefix(words, "<<<"):
-		r.adjacent, r.received = false, append(r.received, words)
+		r.adjacent = false
+		r.received = append(r.received, words)
 	case open && r.adjacent && indent >= r.last.indent && !(r.several && r.replied && hasCode):
 		r.extend(words)
 	case open && !r.replied && (hasCode || !r.strayed && (isReply || r.last.awaitsReply())):
 		r.last.indent = indent
 		r.extend(words)
 	case strings.HasPrefix(words, "<<<"):
-		r.adjacent, r.received = false, append(r.received, words)
+		r.adjacent = false
+		r.received = append(r.received, words)
 	case len(r.passages) == 0 && isReply && !r.several && !r.leading:
 		r.start(r.only, words, indent)
 	default:
-		r.adjacent, r.strayed = false, true
+		r.adjacent = false
+		r.strayed = true
 		r.leading = r.leading || len(r.passages) == 0 && isReply
 	}
 }

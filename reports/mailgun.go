@@ -64,7 +64,8 @@ func (v *mailgun) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 // bind ties a token to the first event that used it, because Mailgun's signature does not cover the event. It accepts
 // the same event again, which may be a retry.
 func (v *mailgun) bind(token string, e mailgunEvent) bool {
-	key, event := maphash.String(v.seed, token), maphash.Comparable(v.seed, e)
+	key := maphash.String(v.seed, token)
+	event := maphash.Comparable(v.seed, e)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if first := cmp.Or(v.recent[key], v.older[key]); first != 0 {
@@ -119,7 +120,8 @@ func (e *mailgunEvent) report() notifyq.Report {
 	case "accepted":
 		r.Kind = notifyq.ReportAccepted
 	case "rejected":
-		r.Kind, r.Detail = notifyq.ReportDropped, e.Reject.Reason
+		r.Kind = notifyq.ReportDropped
+		r.Detail = e.Reject.Reason
 	case "delivered":
 		r.Kind = notifyq.ReportDelivered
 	case "complained":
@@ -131,7 +133,8 @@ func (e *mailgunEvent) report() notifyq.Report {
 			Status:     string(cmp.Or(e.Status.EnhancedCode, e.Status.Code)),
 			Diagnostic: string(cmp.Or(e.Status.Message, e.Status.Description)),
 		}
-		r.Kind, r.Code = e.failureKind(f), string(e.Status.Code)
+		r.Kind = e.failureKind(f)
+		r.Code = string(e.Status.Code)
 		r.MayBeOptOut = e.Reason == "suppress-unsubscribe" || e.Reason == "suppress-complaint"
 		describe(&r, f)
 	}

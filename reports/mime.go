@@ -36,15 +36,18 @@ func eachField(block string) iter.Seq2[string, string] {
 		var words []string
 		for line := range strings.Lines(block) {
 			next, value, found := strings.Cut(line, ":")
-			if next = strings.TrimRight(next, " "); !found || next == "" || strings.ContainsAny(next, " \t") {
+			next = strings.TrimRight(next, " ")
+			if !found || next == "" || strings.ContainsAny(next, " \t") {
 				value = line
 			} else {
 				if name != "" && !yield(name, strings.Join(words, " ")) {
 					return
 				}
-				name, words = strings.ToLower(next), words[:0]
+				name = strings.ToLower(next)
+				words = words[:0]
 			}
-			if value = strings.TrimSpace(value); value != "" {
+			value = strings.TrimSpace(value)
+			if value != "" {
 				words = append(words, value)
 			}
 		}
@@ -134,20 +137,24 @@ func htmlText(page string) string {
 	page = htmlHidden().ReplaceAllString(page[:min(len(page), maxNoticeBytes)], "") + "<br>"
 	var text strings.Builder
 	end := 0
-	preformatted, lineStart := false, true
+	preformatted := false
+	lineStart := true
 	for _, at := range htmlTag().FindAllStringSubmatchIndex(page, -1) {
-		words, tag := page[end:at[0]], strings.ToLower(page[at[2]:at[3]])
+		words := page[end:at[0]]
+		tag := strings.ToLower(page[at[2]:at[3]])
 		if !preformatted {
 			words = whitespace().ReplaceAllString(words, " ")
 			if lineStart {
 				words = strings.TrimLeft(words, " ")
 			}
 		}
-		if words += htmlBreaks[tag]; words != "" {
+		words += htmlBreaks[tag]
+		if words != "" {
 			text.WriteString(words)
 			lineStart = strings.HasSuffix(words, "\n")
 		}
-		end, preformatted = at[1], tag == "pre" || preformatted && tag != "/pre"
+		end = at[1]
+		preformatted = tag == "pre" || preformatted && tag != "/pre"
 	}
 	return mailText([]byte(strings.ReplaceAll(html.UnescapeString(text.String()), "\u00a0", " ")))
 }

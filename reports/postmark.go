@@ -83,7 +83,8 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 // lists returns the lists that an event is about. Postmark keeps suppressions by stream. One that is added by hand to the
 // default transactional stream has no message, and means all mail.
 func (e *postmarkEvent) lists(kind notifyq.ReportKind) []string {
-	stream, transactional := string(e.ServerID+"/"+e.MessageStream), e.MessageStream == "outbound"
+	stream := string(e.ServerID + "/" + e.MessageStream)
+	transactional := e.MessageStream == "outbound"
 	switch {
 	case kind != notifyq.ReportUnsubscribed && kind != notifyq.ReportResubscribed, e.MessageStream == "":
 		return []string{""}

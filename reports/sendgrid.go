@@ -87,7 +87,8 @@ func (e sendGridEvent) report() notifyq.Report {
 	case "delivered":
 		r.Kind = notifyq.ReportDelivered
 	case "dropped":
-		r.Kind, r.Detail = notifyq.ReportDropped, f.Diagnostic
+		r.Kind = notifyq.ReportDropped
+		r.Detail = f.Diagnostic
 		r.MayBeOptOut = strings.Contains(strings.ToLower(r.Detail), "unsubscribe") || strings.Contains(strings.ToLower(r.Detail), "spam report")
 	case "deferred":
 		r.Kind = notifyq.ReportDelayed
@@ -105,10 +106,12 @@ func (e sendGridEvent) report() notifyq.Report {
 		r.Kind = notifyq.ReportUnsubscribed
 	case "group_unsubscribe":
 		if r.JobID != uuid.Nil { // otherwise the group belongs to another application's mail
-			r.Kind, r.List = notifyq.ReportUnsubscribed, "group "+string(e["asm_group_id"])
+			r.Kind = notifyq.ReportUnsubscribed
+			r.List = "group " + string(e["asm_group_id"])
 		}
 	case "group_resubscribe":
-		r.Kind, r.List = notifyq.ReportResubscribed, "group "+string(e["asm_group_id"])
+		r.Kind = notifyq.ReportResubscribed
+		r.List = "group " + string(e["asm_group_id"])
 	}
 	return r
 }

@@ -86,7 +86,8 @@ func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 	case "Send":
 		r.Kind = notifyq.ReportAccepted
 	case "Reject", "Rendering Failure":
-		r.Kind, r.Detail = notifyq.ReportDropped, cmp.Or(e.Reject.Reason, e.Failure.ErrorMessage)
+		r.Kind = notifyq.ReportDropped
+		r.Detail = cmp.Or(e.Reject.Reason, e.Failure.ErrorMessage)
 	case "Subscription":
 		switch {
 		case len(e.Mail.Destination) != 1:
@@ -99,18 +100,23 @@ func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 		r.Kind = notifyq.ReportDelivered
 		return about(r, e.Delivery.Recipients...)
 	case "DeliveryDelay":
-		r.Kind, r.Code = notifyq.ReportDelayed, e.DeliveryDelay.DelayType
+		r.Kind = notifyq.ReportDelayed
+		r.Code = e.DeliveryDelay.DelayType
 		return sesReports(r, e.DeliveryDelay.DelayedRecipients)
 	case "Bounce":
-		r.Kind, r.Code = sesBounceKind(e.Bounce.BounceType, e.Bounce.BounceSubType), e.Bounce.BounceSubType
+		r.Kind = sesBounceKind(e.Bounce.BounceType, e.Bounce.BounceSubType)
+		r.Code = e.Bounce.BounceSubType
 		if e.Bounce.BounceType == "Permanent" && e.Bounce.BounceSubType == "Suppressed" {
-			r.Kind, r.SuppressFor = notifyq.ReportBounced, sesGlobalListPeriod
+			r.Kind = notifyq.ReportBounced
+			r.SuppressFor = sesGlobalListPeriod
 		}
 		return sesReports(r, e.Bounce.BouncedRecipients)
 	case "Complaint":
-		r.Kind, r.Code = feedbackKind(cmp.Or(e.Complaint.ComplaintFeedbackType, "abuse")), e.Complaint.ComplaintFeedbackType
+		r.Kind = feedbackKind(cmp.Or(e.Complaint.ComplaintFeedbackType, "abuse"))
+		r.Code = e.Complaint.ComplaintFeedbackType
 		if sesWithheld(e.Complaint.ComplaintSubType) {
-			r.Kind, r.Code = notifyq.ReportDropped, e.Complaint.ComplaintSubType
+			r.Kind = notifyq.ReportDropped
+			r.Code = e.Complaint.ComplaintSubType
 		}
 		return sesReports(r, e.Complaint.ComplainedRecipients)
 	}

@@ -57,7 +57,8 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 	if !v.verify(req, form) {
 		return nil, unauthorized("the signature does not match; check the auth token and the public URL")
 	}
-	sid, status := cmp.Or(form.Get("MessageSid"), form.Get("SmsSid")), cmp.Or(form.Get("MessageStatus"), form.Get("SmsStatus"))
+	sid := cmp.Or(form.Get("MessageSid"), form.Get("SmsSid"))
+	status := cmp.Or(form.Get("MessageStatus"), form.Get("SmsStatus"))
 	if sid == "" {
 		return nil, invalid("MessageSid", "is required")
 	}
@@ -79,9 +80,11 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 		case "21610":
 			return withStop(r, to), nil
 		case "21211", "21614": // invalid or not mobile, so the message never left Twilio
-			r.Kind, r.SuppressFor = notifyq.ReportDropped, deadNumberPeriod
+			r.Kind = notifyq.ReportDropped
+			r.SuppressFor = deadNumberPeriod
 		case "30005", "30006": // an unknown handset or a landline, but also a phone that is off or an unreachable carrier
-			r.Kind, r.SuppressFor = notifyq.ReportSoftBounced, deadNumberPeriod
+			r.Kind = notifyq.ReportSoftBounced
+			r.SuppressFor = deadNumberPeriod
 		}
 	}
 	if !form.Has("To") { // a text has only one recipient, so the job identifies it

@@ -92,13 +92,15 @@ func (v vonage) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 
 func vonageReports(fields url.Values) []notifyq.Report {
 	// msisdn is the handset in both directions.
-	number, status := phoneNumber(fields.Get("msisdn")), fields.Get("status")
+	number := phoneNumber(fields.Get("msisdn"))
+	status := fields.Get("status")
 	r := notifyq.Report{EventID: fields.Get("messageId"), At: eventTime(fields.Get("message-timestamp"))}
 	if status == "" {
 		r.Kind = replyKind(fields.Get("text"))
 		return about(r, number)
 	}
-	r.JobID, r.ProviderID = jobID(fields.Get("client-ref")), r.EventID
+	r.JobID = jobID(fields.Get("client-ref"))
+	r.ProviderID = r.EventID
 	switch status {
 	case "accepted":
 		r.Kind = notifyq.ReportAccepted
@@ -107,13 +109,16 @@ func vonageReports(fields url.Values) []notifyq.Report {
 	case "delivered":
 		r.Kind = notifyq.ReportDelivered
 	case "expired", "failed":
-		r.Kind, r.Code = notifyq.ReportSoftBounced, fields.Get("err-code")
+		r.Kind = notifyq.ReportSoftBounced
+		r.Code = fields.Get("err-code")
 	case "rejected":
-		r.Kind, r.Code = notifyq.ReportDropped, fields.Get("err-code")
+		r.Kind = notifyq.ReportDropped
+		r.Code = fields.Get("err-code")
 	}
 	switch r.Code {
 	case "3", "4": // no longer active, barred by the user
-		r.Kind, r.SuppressFor = notifyq.ReportBounced, deadNumberPeriod
+		r.Kind = notifyq.ReportBounced
+		r.SuppressFor = deadNumberPeriod
 	case "9":
 		return withStop(r, number)
 	}

@@ -17,14 +17,16 @@ import (
 
 // address is stricter than Suppressions.Add, because a damaged cell would be stored and then match nobody.
 func (r row) address(o *Options) (channel notifyq.Channel, text string, err error) {
-	channel, text = cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel), r.value(colAddress)
+	channel = cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel)
+	text = r.value(colAddress)
 	if r.exported() && channel != "" {
 		// Export escapes every number, so a bare one was changed by a spreadsheet.
 		if channel != notifyq.ChannelSMS || !startsWithDigit(strings.TrimSpace(r.cells[r.at[colAddress][0]])) {
 			return channel, text, nil
 		}
 	}
-	if channel, err = o.knownChannel(channel); err != nil {
+	channel, err = o.knownChannel(channel)
+	if err != nil {
 		return "", "", err
 	}
 	switch text = strings.Trim(text, "'"); {

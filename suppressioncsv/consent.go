@@ -78,7 +78,8 @@ var headers = sync.OnceValue(func() headerPatterns {
 
 // asConsent returns false unless the header is about consent, a status or a block.
 func asConsent(index int, header string) (consentColumn, bool) {
-	c, roles := consentColumn{index: index, name: fold(header)}, map[string]bool{}
+	c := consentColumn{index: index, name: fold(header)}
+	roles := map[string]bool{}
 	spelled := strings.Replace(c.name, "subscribedate", "subscribeddate", 1) // or the longest match would take the d of "date"
 	unread := len(spelled)
 	_, note, _ := strings.Cut(header, "(")
@@ -125,15 +126,19 @@ func (c *consentColumn) interpret(roles map[string]bool) bool {
 		roles["verb"] && roles["topic"]
 	switch {
 	case roles["complaint"]:
-		c.meaning, c.reason = meansBlocked, notifyq.SuppressionComplaint
+		c.meaning = meansBlocked
+		c.reason = notifyq.SuppressionComplaint
 	case roles["unsubscribe"]:
-		c.meaning, c.reason = meansBlocked, notifyq.SuppressionUnsubscribe
+		c.meaning = meansBlocked
+		c.reason = notifyq.SuppressionUnsubscribe
 	case roles["bounce"]:
-		c.meaning, c.reason = meansBlocked, notifyq.SuppressionBounce
+		c.meaning = meansBlocked
+		c.reason = notifyq.SuppressionBounce
 	case roles["blocked"]:
 		c.meaning = meansBlocked
 	case roles["not"] && (allowed || c.channel != "" && !c.unsure && !strings.HasSuffix(c.name, "no")): // "Phone no" is a number
-		c.meaning, c.reason = meansBlocked, notifyq.SuppressionUnsubscribe
+		c.meaning = meansBlocked
+		c.reason = notifyq.SuppressionUnsubscribe
 		return true
 	case allowed:
 		c.meaning = meansAllowed
@@ -205,12 +210,14 @@ func (v *consent) read(c consentColumn, text string, r row) bool {
 	case c.dated && c.meaning != meansBlocked:
 		v.changed = cmp.Or(v.changed, text)
 	case err == nil && c.meaning == meansAllowed:
-		v.decisive, v.declined = true, v.declined || !yes
+		v.decisive = true
+		v.declined = v.declined || !yes
 		v.subscribed = v.subscribed || yes && listed("subscribed issubscribed", c.name)
 	case err == nil && c.meaning == meansBlocked && yes:
 		v.stated = append(v.stated, c.reason)
 	case err == nil && c.meaning == meansBlocked:
-		v.decisive, v.denied = true, append(v.denied, c.reason)
+		v.decisive = true
+		v.denied = append(v.denied, c.reason)
 	case c.reason == notifyq.SuppressionBounce && (c.explain || listed("portalbounce globalbounce", c.name)):
 		v.stated = append(v.stated, c.reason)
 		v.diagnostics = append(v.diagnostics, strings.ReplaceAll(text, "_", " ")) // HubSpot writes MAILBOX_FULL
@@ -220,7 +227,8 @@ func (v *consent) read(c consentColumn, text string, r row) bool {
 	case c.explain:
 		v.stated = append(v.stated, cmp.Or(c.reason, reasonNamed(word)))
 	case c.meaning == meansBlocked && looksLikeTime(text):
-		v.dated, v.date = append(v.dated, c.reason), text
+		v.dated = append(v.dated, c.reason)
+		v.date = text
 	case c.meaning == meansAllowed && looksLikeTime(text):
 		v.decisive = true
 	default:

@@ -31,7 +31,8 @@ func (l *layout) find(names string) int {
 // findConsent finds the consent columns, and decides whether the file lists contacts.
 func (l *layout) findConsent(head []byte) error {
 	l.mailchimp, l.audience = l.find(mailchimpHeaders) >= 0 || slices.Contains(l.header, "OPTIN_TIME"), l.find(audienceHeaders)
-	l.vendor, l.unknownFlag = l.mailchimp || l.find(vendorHeaders) >= 0, -1
+	l.vendor = l.mailchimp || l.find(vendorHeaders) >= 0
+	l.unknownFlag = -1
 	if l.vendor {
 		l.ignoreAudienceFields()
 	} else if l.has(colHash) {
@@ -52,7 +53,8 @@ func (l *layout) findConsent(head []byte) error {
 		if c.dated && c.meaning != meansBlocked && !strings.Contains(c.name, "marketingconsent") && !strings.Contains(c.name, "status") {
 			l.audience = i // the date of an opt-in
 		} else if !l.vendor || l.adopt(&c) {
-			l.consent, l.contacts = append(l.consent, c), l.contacts || s.hasSubscribers()
+			l.consent = append(l.consent, c)
+			l.contacts = l.contacts || s.hasSubscribers()
 		}
 	}
 	l.contacts = l.contacts || l.vendor
@@ -123,7 +125,8 @@ func (s *sample) add(cell string) {
 	s.gone = s.gone || reason == notifyq.SuppressionUnsubscribe || reason == notifyq.SuppressionBounce ||
 		s.holdsStatus && (reason != "" || word == "inactive" || listed(optOutNames, word))
 	if yes, err := parseBool("", cell); word != "" && err == nil { // 0 and 1 may be numbers
-		s.yes, s.no = s.yes || yes, s.no || !yes
+		s.yes = s.yes || yes
+		s.no = s.no || !yes
 	} else if !isNull(cell) {
 		s.other = true
 	}
@@ -208,7 +211,8 @@ func (r row) readConsent(o *Options, explained bool) (v consent, err error) {
 		}
 	}
 	if v.dated != nil && r.resubscribedAfter(v.date) {
-		v.subscribed, v.decisive = true, true
+		v.subscribed = true
+		v.decisive = true
 	}
 	return v, nil
 }

@@ -49,8 +49,10 @@ func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 	if err != nil {
 		return "", v, err
 	}
-	reasons, lifted := v.reasons(), v.lifted
-	named, deliverable = cmp.Or(v.named, named), deliverable || v.soft
+	reasons := v.reasons()
+	lifted := v.lifted
+	named = cmp.Or(v.named, named)
+	deliverable = deliverable || v.soft
 	if reasons != nil && cmp.Or(reasons...) == "" {
 		reasons = []notifyq.SuppressionReason{cmp.Or(named, o.Reason, r.unexplainedBlock(status))}
 		v.untyped = named == "" && o.Reason == ""
@@ -144,7 +146,8 @@ func (r row) namedReason() (reason notifyq.SuppressionReason, deliverable bool) 
 	names := r.values(colType, colReason, colDiagnostic)
 	for i := range names {
 		names[i] = fold(names[i])
-		reason, deliverable = cmp.Or(reason, reasonNamed(names[i])), deliverable || listed(deliverableNames, names[i])
+		reason = cmp.Or(reason, reasonNamed(names[i]))
+		deliverable = deliverable || listed(deliverableNames, names[i])
 	}
 	if reason == notifyq.SuppressionManual && slices.Contains(names, "recipient") { // how Postmark records an opt-out
 		reason = notifyq.SuppressionUnsubscribe

@@ -35,7 +35,8 @@ func (r row) exported() bool { return r.has(colHash) }
 // parse converts a row. The result has no Reason if the row suppresses nobody.
 func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
 	width := max(len(f.header), 1)
-	r, o := row{&f.layout, append(cells, make([]string, max(width-len(cells), 0))...)}, &f.options
+	r := row{&f.layout, append(cells, make([]string, max(width-len(cells), 0))...)}
+	o := &f.options
 	if !spreadsheet.Blank(r.cells[width:]) {
 		if f.header == nil {
 			return s, invalid("row", "has several cells, so the file needs a header row with a column named address, email or phone")
@@ -54,15 +55,18 @@ func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
 	s.Tenant = r.value(colTenant)
 	s.Category = cmp.Or(r.value(colCategory), o.Category)
 	s.AddressHash = r.value(colHash)
-	if s.AllTenants, err = parseBool("AllTenants", r.value(colAllTenants)); err != nil {
+	s.AllTenants, err = parseBool("AllTenants", r.value(colAllTenants))
+	if err != nil {
 		return s, err
 	}
 	s.AllTenants = s.AllTenants || o.AllTenants && s.Tenant == ""
-	if s.Channel, s.Address, err = r.address(o); err != nil {
+	s.Channel, s.Address, err = r.address(o)
+	if err != nil {
 		return s, err
 	}
 	var ok bool
-	if s.ExpiresAt, ok = parseTime(r.value(colExpires)); !ok {
+	s.ExpiresAt, ok = parseTime(r.value(colExpires))
+	if !ok {
 		return s, invalid("ExpiresAt", "must be an unambiguous time, such as 2030-01-31T12:00:00Z")
 	}
 	if v.untyped && reason == notifyq.SuppressionManual && !expired(&s) {
@@ -71,7 +75,8 @@ func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
 	if reason == notifyq.SuppressionUnsubscribe {
 		v.date = cmp.Or(v.date, v.changed)
 	}
-	if s.CreatedAt, ok = parseTime(cmp.Or(v.date, r.value(colCreated))); !ok {
+	s.CreatedAt, ok = parseTime(cmp.Or(v.date, r.value(colCreated)))
+	if !ok {
 		f.result.Undated++
 	}
 	return s, r.source(&s)
@@ -83,9 +88,11 @@ func (r row) source(s *notifyq.Suppression) (err error) {
 		s.Code = r.smtpStatus()
 		return nil
 	}
-	s.Provider, s.Code = r.value(colProvider), r.value(colCode)
+	s.Provider = r.value(colProvider)
+	s.Code = r.value(colCode)
 	if id := r.value(colJobID); id != "" {
-		if s.JobID, err = uuid.Parse(id); err != nil {
+		s.JobID, err = uuid.Parse(id)
+		if err != nil {
 			return invalid("JobID", "must be a UUID")
 		}
 	}

@@ -42,7 +42,8 @@ func parseTime(text string) (t time.Time, ok bool) {
 	if isNull(text) {
 		return t, true
 	}
-	if t = parseTimestamp(text); !t.IsZero() {
+	t = parseTimestamp(text)
+	if !t.IsZero() {
 		return t, true
 	}
 	if zoned, ok := timing.Parse(text); ok && !zoned.IsZero() {

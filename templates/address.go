@@ -57,7 +57,8 @@ func (o *output) endAddresses() error {
 // addressItems splits the open string. Each separator is an item too.
 func (o *output) addressItems() []addressItem {
 	items := []addressItem{{}}
-	quoted, at := false, o.stringStart
+	quoted := false
+	at := o.stringStart
 	decode := func(end int) (s string) {
 		_ = json.Unmarshal(slices.Concat([]byte(`"`), o.text[at:end], []byte(`"`)), &s) // the caller has checked the whole string
 		at = end
@@ -67,9 +68,11 @@ func (o *output) addressItems() []addressItem {
 		for literal := decode(v.start); literal != ""; {
 			n := max(strings.IndexAny(literal+",", `",;`), 1)
 			piece := literal[:n]
-			literal, quoted = literal[n:], quoted != (piece == `"`)
+			literal = literal[n:]
+			quoted = quoted != (piece == `"`)
 			if last := &items[len(items)-1]; quoted || piece != "," && piece != ";" {
-				last.text, last.shape = last.text+piece, last.shape+piece
+				last.text = last.text + piece
+				last.shape = last.shape + piece
 			} else {
 				items = append(items, addressItem{text: piece, shape: piece}, addressItem{})
 			}
@@ -93,7 +96,8 @@ func (a addressItem) withQuotedName() string {
 	if !unsafe {
 		return a.text
 	}
-	name, shape := strings.TrimSpace(a.text[:end]), strings.TrimSpace(a.shape[:end])
+	name := strings.TrimSpace(a.text[:end])
+	shape := strings.TrimSpace(a.shape[:end])
 	if len(shape) > 1 && shape[0] == '"' && shape[len(shape)-1] == '"' {
 		name = name[1 : len(name)-1]
 	}

@@ -62,7 +62,8 @@ func (s *Set) Check() []Finding {
 		tried:        map[string]note{},
 		blamesSample: map[Finding]bool{},
 	}
-	cfg, supplied := s.cfg, map[string]bool{}
+	cfg := s.cfg
+	supplied := map[string]bool{}
 	cfg.Funcs = map[string]any{"_optional": func(source string, value any, names ...string) any {
 		found := optional(source, value, names...)
 		supplied[source] = supplied[source] || found != nil
@@ -238,7 +239,8 @@ func (c *checker) checkMessage(f *file, j *job, m members) {
 }
 
 func (c *checker) checkSMS(f *file, sms string) {
-	n, unit := size.Segments(sms), "segments"
+	n := size.Segments(sms)
+	unit := "segments"
 	if n == 1 {
 		unit = "segment"
 	}
@@ -248,7 +250,8 @@ func (c *checker) checkSMS(f *file, sms string) {
 		return
 	}
 	// A language may need its letters, but punctuation and emoji can be replaced.
-	letter, severity := slices.IndexFunc(others, unicode.IsLetter), slog.LevelInfo
+	letter := slices.IndexFunc(others, unicode.IsLetter)
+	severity := slog.LevelInfo
 	if letter < 0 && n > 1 {
 		severity = slog.LevelWarn
 	}
@@ -261,7 +264,8 @@ func readSample(fsys fs.FS, name string) (members, error) {
 	if err != nil {
 		return nil, err
 	}
-	if source, err = textfile.Object(name, source); err != nil {
+	source, err = textfile.Object(name, source)
+	if err != nil {
 		return nil, err
 	}
 	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(source, strictjson.Limits{})); ok { // as for a payload
@@ -272,9 +276,11 @@ func readSample(fsys fs.FS, name string) (members, error) {
 
 // renderSample renders f for a job that selects it. The job has the notes, also after an error.
 func (l *library) renderSample(f *file, data members, unsubscribe link, digest bool) (*job, members, error) {
-	channel, wanted := strings.TrimSuffix(path.Base(f.path), path.Ext(f.path)), ""
+	channel := strings.TrimSuffix(path.Base(f.path), path.Ext(f.path))
+	wanted := ""
 	if ending := path.Ext(channel); ending != "" && locale.IsLanguage(ending[1:]) {
-		channel, wanted = strings.TrimSuffix(channel, ending), ending[1:]
+		channel = strings.TrimSuffix(channel, ending)
+		wanted = ending[1:]
 	}
 	j := &job{library: l, channel: notifyq.Channel(strings.ToUpper(channel)), link: unsubscribe}
 	j.sampleChat = chatsByFile[baseOf(channel)]

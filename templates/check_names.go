@@ -111,7 +111,8 @@ func isCopy(right string, present map[string]bool) bool {
 
 // rightName returns the path that a misnamed file was probably meant to have, or "".
 func (l *library) rightName(name string, present map[string]bool) string {
-	dir, base := path.Dir(name), normalize(path.Base(name))
+	dir := path.Dir(name)
+	base := normalize(path.Base(name))
 	if stem, ok := strings.CutSuffix(base, ".json"); ok && !locale.IsCatalogue(name) {
 		if word, tag := splitStem(stem, []string{"messages"}, nil); word != "" {
 			return "messages." + cmp.Or(tag, "LOCALE") + ".json"
@@ -136,7 +137,8 @@ func (l *library) rightName(name string, present map[string]bool) string {
 		// "hr" and "it" are also departments, so the language alone is not enough.
 		rest := path.Join(slices.Delete(slices.Clone(dirs), i, i+1)...)
 		if found := languageOf(normalize(d)); found != "" && (l.names[rest] || l.catalogue.Has(found)) {
-			dir, tag = rest, cmp.Or(tag, found)
+			dir = rest
+			tag = cmp.Or(tag, found)
 			break
 		}
 	}

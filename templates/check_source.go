@@ -83,7 +83,8 @@ func (in *inspection) definition(tree *parse.Tree, dot reflect.Type) {
 	if tree == nil || in.visited[visit{tree, dot}] {
 		return
 	}
-	in.visited[visit{tree, dot}], in.reached[tree] = true, true
+	in.visited[visit{tree, dot}] = true
+	in.reached[tree] = true
 	s := bindings{".": {kind: dot}, "$": {kind: dot}}
 	walk(tree.Root, func(node parse.Node) {
 		if pipe := pipeOf(node); pipe != nil && pipe.IsAssign {
@@ -103,7 +104,8 @@ func (in *inspection) list(list *parse.ListNode, outer bindings) {
 	in.inUTC = append(in.inUTC, labelledUTC(list)...)
 	for _, node := range list.Nodes {
 		pipe := pipeOf(node)
-		result, inner := in.pipe(pipe, s), s
+		result := in.pipe(pipe, s)
+		inner := s
 		if branchOf(node).List != nil {
 			inner = maps.Clone(s)
 		}
@@ -257,7 +259,8 @@ func (in *inspection) report(severity slog.Level, node parse.Node, fault string)
 
 // try calls a built-in function with its literal arguments. It reports the call if no stand-ins for the others make it work.
 func (in *inspection) try(function string, args []known, whole parse.Node) {
-	action, unknown := function, 0
+	action := function
+	unknown := 0
 	for _, arg := range args {
 		if arg.literal != nil {
 			action += " " + arg.literal.String()
@@ -294,12 +297,14 @@ func (in *inspection) probe(action string, unknown int) (fault note) {
 	if err != nil {
 		return note{}
 	}
-	combinations, best := 1, 0
+	combinations := 1
+	best := 0
 	for range unknown {
 		combinations *= len(standIns)
 	}
 	for n := range combinations {
-		j, left := &job{library: in.library, file: f}, maxRenderedBytes
+		j := &job{library: in.library, file: f}
+		left := maxRenderedBytes
 		v := &view{job: j, Data: map[string]any{}}
 		for i := range unknown {
 			v.Data[fmt.Sprint("v", i)] = standIns[n%len(standIns)]
@@ -311,7 +316,8 @@ func (in *inspection) probe(action string, unknown int) (fault note) {
 			return note{}
 		}
 		if rank > best {
-			fault, best = found, rank
+			fault = found
+			best = rank
 		}
 	}
 	return fault

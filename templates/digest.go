@@ -54,7 +54,8 @@ func (l *library) addCombined() error {
 			if err != nil {
 				return err
 			}
-			if l.files[name], err = l.compile(name, name, own, l.layouts[key]); err != nil {
+			l.files[name], err = l.compile(name, name, own, l.layouts[key])
+			if err != nil {
 				return err
 			}
 			l.addLocale(name)
@@ -275,7 +276,8 @@ func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) 
 		it := &items[i]
 		it.DigestItem = stored[i]
 		if content.IsTemplate(it.Payload) {
-			if it.templated, err = parsePayload(it.Payload); err == nil {
+			it.templated, err = parsePayload(it.Payload)
+			if err == nil {
 				it.file, err = j.find(it.name, j.channel, it.locale)
 			}
 			if err != nil {
@@ -303,7 +305,8 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		if err := j.renderItem(it, lengths{}); err != nil {
 			return nil, err
 		}
-		text, html := it.view.Text != "", it.rendered["html"] != nil
+		text := it.view.Text != ""
+		html := it.rendered["html"] != nil
 		mail = mail && it.rendered["subject"] != nil
 		hasText = hasText && text
 		hasHTML = hasHTML || html
@@ -353,7 +356,8 @@ func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 	if own.markup == telegram {
 		to = telegramDialects["html"]
 	} else if own.markup == markdown && (own.forTelegram || items[len(items)-1].rendered["telegram"] != nil) {
-		to, whole.forTelegram = telegramDialects["markdownv2"], true
+		to = telegramDialects["markdownv2"]
+		whole.forTelegram = true
 	}
 	join := func(most step, steps []step) (members, *size.Excess, error) {
 		kept := j.shortenItems(items, most)
@@ -418,7 +422,8 @@ func (j *job) renderItem(it *item, most lengths) (err error) {
 			parts = it.file.parts
 			it.view.Subject = "" // as in a single mail
 		}
-		if d, err = j.run(it.file, parts, it.view, most); err != nil {
+		d, err = j.run(it.file, parts, it.view, most)
+		if err != nil {
 			return err
 		}
 	}
@@ -440,7 +445,8 @@ func (j *job) renderItem(it *item, most lengths) (err error) {
 
 // show sets an item's rendered content. The HTML defaults to the text.
 func (v *view) show(subject, text, page string) {
-	v.Subject, v.Text = escaped(subject), escaped(text)
+	v.Subject = escaped(subject)
+	v.Text = escaped(text)
 	v.HTML = htmltemplate.HTML(cmp.Or(page, `<p style="white-space:pre-wrap">`+htmltemplate.HTMLEscapeString(text)+"</p>"))
 }
 
@@ -483,7 +489,8 @@ func (it item) convert(to dialect) {
 	texts := []*escaped{&it.view.Subject, &it.view.Text}
 	hasPlainTitle := it.file == nil && known && it.view.job.isChosen() // its parse_mode applies only to its text
 	if it.isMarkdown() || hasPlainTitle {
-		it.view.Subject, texts = escaped(it.view.chat.escape(to.markup, string(it.view.Subject))), texts[1:]
+		it.view.Subject = escaped(it.view.chat.escape(to.markup, string(it.view.Subject)))
+		texts = texts[1:]
 	}
 	if from == to || !known && to.mode == "" { // the channel would have read a plain payload as markup too
 		return

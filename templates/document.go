@@ -43,7 +43,8 @@ func isNested(page string) bool {
 	if left == 0 {
 		return false
 	}
-	latest, hasContent := 0, false
+	latest := 0
+	hasContent := false
 	for t := range tokens(page) {
 		switch rank := t.rank(); {
 		case rank == 0:
@@ -55,7 +56,8 @@ func isNested(page string) bool {
 		default:
 			latest = rank
 		}
-		if left -= len(t.raw); left < 0 {
+		left -= len(t.raw)
+		if left < 0 {
 			break
 		}
 	}
@@ -129,7 +131,8 @@ func (d *document) open(t token) {
 		d.closers[0] = ""
 		d.outer = ""
 	}
-	d.inHead, d.afterBody = t.Type == html.DoctypeToken || t.Data != "body", false
+	d.inHead = t.Type == html.DoctypeToken || t.Data != "body"
+	d.afterBody = false
 	switch {
 	case t.Type == html.DoctypeToken:
 		d.doctype = cmp.Or(d.doctype, t.raw)
@@ -142,13 +145,15 @@ func (d *document) open(t token) {
 		}
 		for _, a := range t.Attr {
 			if key := "html " + a.Key; !d.seen[key] && (!d.seen["html"] || strings.HasPrefix(a.Key, "xmlns")) {
-				d.root, d.seen[key] = append(d.root, a), true
+				d.root = append(d.root, a)
+				d.seen[key] = true
 			}
 		}
 		d.seen["html"] = true
 	case t.Data == "body":
 		if !d.hasContent {
-			d.outer, d.outerAt = t.raw, len(d.body)
+			d.outer = t.raw
+			d.outerAt = len(d.body)
 		}
 		// A cell has all of a body's attributes, such as bgcolor, and Outlook paints its background.
 		d.body = append(d.body, wrapper+d.language+"><tr><td"+t.raw[len("<body"):])
@@ -203,7 +208,8 @@ func (d *document) addToHead(t token) {
 		key = "meta " + equiv + strings.ToLower(first.attr("name"))
 	}
 	if !d.seen[key] {
-		d.head, d.seen[key] = append(d.head, entry), true
+		d.head = append(d.head, entry)
+		d.seen[key] = true
 	}
 }
 

@@ -48,9 +48,11 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 	if e.look&(raised|lowered) == 0 {
 		return text
 	}
-	digits, sign := superscripts, "^"
+	digits := superscripts
+	sign := "^"
 	if e.look&raised == 0 {
-		digits, sign = subscripts, "_"
+		digits = subscripts
+		sign = "_"
 	}
 	afterDigit := space == "" && strings.TrimRightFunc(before, unicode.IsDigit) != before
 	switch first := []rune(s)[0]; {
@@ -110,7 +112,8 @@ var (
 func (w *textWriter) counterOf(list token) counter {
 	c := counter{next: 1, step: 1, style: list.attr("type")}
 	if found := listStyle.FindStringSubmatch(list.attr("style")); found != nil {
-		if c.style = listStyles[strings.ToLower(found[1])]; c.style == "" {
+		c.style = listStyles[strings.ToLower(found[1])]
+		if c.style == "" {
 			return counter{}
 		}
 	}
@@ -118,7 +121,8 @@ func (w *textWriter) counterOf(list token) counter {
 		if w.listLengths == nil {
 			w.listLengths = listLengths(w.page)
 		}
-		c.next, c.step = w.listLengths[len(w.rest)], -1
+		c.next = w.listLengths[len(w.rest)]
+		c.step = -1
 	}
 	c.set(list.attr("start"))
 	return c
@@ -126,7 +130,8 @@ func (w *textWriter) counterOf(list token) counter {
 
 // listLengths returns the number of items in each list, by the length of the page after its start tag.
 func listLengths(page string) map[int]int {
-	lengths, left := map[int]int{}, len(page)
+	lengths := map[int]int{}
+	left := len(page)
 	var open []int
 	for t := range tokens(page) {
 		switch left -= len(t.raw); {
@@ -154,7 +159,8 @@ func (c *counter) bullet(item token) string {
 		return "- "
 	}
 	c.set(item.attr("value"))
-	n, s := c.next, ""
+	n := c.next
+	s := ""
 	style := cmp.Or(item.attr("type"), c.style)
 	c.next += c.step
 	switch {
@@ -165,7 +171,8 @@ func (c *counter) bullet(item token) string {
 	case n > 0 && n < 4000 && strings.EqualFold(style, "i"):
 		numerals := strings.Fields("m cm d cd c xc l xl x ix v iv i")
 		for i, value := range []int{1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1} {
-			s, n = s+strings.Repeat(numerals[i], n/value), n%value
+			s = s + strings.Repeat(numerals[i], n/value)
+			n = n % value
 		}
 	default:
 		s = strconv.Itoa(n)

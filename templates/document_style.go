@@ -56,7 +56,8 @@ func styleOf(css string) textStyle {
 	for declaration := range strings.SplitSeq(css, ";") {
 		property, value, _ := strings.Cut(strings.ToLower(declaration), ":")
 		value, _, important := strings.Cut(value, "!")
-		property, value = strings.TrimSpace(property), strings.TrimSpace(value)
+		property = strings.TrimSpace(property)
+		value = strings.TrimSpace(value)
 		switch property = property[strings.LastIndexAny(property, spaces)+1:]; property {
 		case "display":
 			l |= displays[value] | displayed.when(value != "none") | staysHidden.when(value == "none" && important)

@@ -139,7 +139,8 @@ func (w *textWriter) start(t token) {
 	parent := w.parent()
 	e := element{name: t.Data, start: len(w.text), struckStart: len(w.struck), links: w.links}
 	own, selectors := w.styles.enter(t)
-	e.selectors, e.pixels = selectors, own.pixels(parent.pixels)
+	e.selectors = selectors
+	e.pixels = own.pixels(parent.pixels)
 	e.smaller = e.pixels > 0 && e.pixels < 0.85*w.pixels
 	e.look = own.look | parent.look&(hidden|struck|keepsLines) | ownLine.when(parent.look&spacesChildren != 0) |
 		hidden.when(slices.Contains(unseenElements, t.Data) || t.has("hidden"))
@@ -157,7 +158,8 @@ func (w *textWriter) start(t token) {
 	case t.Data == "a":
 		w.links++
 		if !strings.HasPrefix(href, "#") && href != noLink {
-			e.href, w.space = href, w.space || bytes.HasSuffix(w.text, []byte(")"))
+			e.href = href
+			w.space = w.space || bytes.HasSuffix(w.text, []byte(")"))
 		}
 	case t.Data == "td" || t.Data == "th":
 		row := w.text[parent.start:]
@@ -264,7 +266,8 @@ func (w *textWriter) word(s string) {
 		last, _ := utf8.DecodeLastRune(w.text)
 		first, _ := utf8.DecodeRuneInString(s)
 		w.space = w.space || w.afterURL && isAlphanumeric(first) || w.apart != nil && w.apart(last) && w.apart(first)
-		w.apart, w.afterURL = nil, false
+		w.apart = nil
+		w.afterURL = false
 	}
 	if len(w.text) > 0 && w.breaks > 0 && !w.inRow {
 		w.text = append(w.text, "\n\n"[:min(w.breaks, 2)]...)
@@ -273,8 +276,10 @@ func (w *textWriter) word(s string) {
 	}
 	w.text = append(append(w.text, w.bullet...), s...)
 	w.pixels = w.parent().pixels
-	w.space, w.inRow = false, false
-	w.breaks, w.bullet = 0, ""
+	w.space = false
+	w.inRow = false
+	w.breaks = 0
+	w.bullet = ""
 }
 
 // strike holds back struck-out text, with the space before it.

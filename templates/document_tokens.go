@@ -45,7 +45,8 @@ func tokenize(page string) *tokenizedPage {
 		if _, seen := p.indexes[t.raw]; !seen {
 			p.indexes[t.raw] = len(p.tokens)
 		}
-		p.tokens, p.offsets = append(p.tokens, t), append(p.offsets, offset)
+		p.tokens = append(p.tokens, t)
+		p.offsets = append(p.offsets, offset)
 		offset += len(t.raw)
 	}
 	return p
@@ -58,7 +59,8 @@ func (p *tokenizedPage) tokensOf(page string) iter.Seq[token] {
 		var t token
 		for at, next := 0, 0; ; next++ {
 			if p.continues(next, t, page[at:]) {
-				t, z = p.tokens[next], nil
+				t = p.tokens[next]
+				z = nil
 			} else {
 				if z == nil {
 					z = tokenizerAfter(t, page, at)
@@ -88,7 +90,8 @@ func (p *tokenizedPage) continues(i int, before token, rest string) bool {
 	if i >= len(p.tokens) {
 		return false
 	}
-	own, n := p.page[p.offsets[i]:], len(p.tokens[i].raw)+lookahead
+	own := p.page[p.offsets[i]:]
+	n := len(p.tokens[i].raw) + lookahead
 	if own[:min(n, len(own))] != rest[:min(n, len(rest))] {
 		return false
 	}

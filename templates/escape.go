@@ -102,7 +102,8 @@ func mark(source string, value any) (string, error) {
 			if err != nil {
 				return "", err
 			}
-			kind, value = kindJSON, string(data)
+			kind = kindJSON
+			value = string(data)
 		}
 		value = printable(source, value)
 	}
@@ -159,14 +160,17 @@ func (o *output) execute(part executor, v *view) (string, error) {
 		o.endMarkdown(0)
 	}
 	printed := string(o.text)
-	if *buffer, o.text = o.text, nil; !o.job.sensitive && cap(*buffer) <= maxSharedBytes {
+	*buffer = o.text
+	o.text = nil
+	if !o.job.sensitive && cap(*buffer) <= maxSharedBytes {
 		buffers.Put(buffer)
 	}
 	return printed, err
 }
 
 func (o *output) Write(p []byte) (int, error) {
-	before, written := len(o.text), len(p)
+	before := len(o.text)
+	written := len(p)
 	p = o.job.takeNotes(p)
 	switch value, ok := bytes.CutPrefix(p, []byte(valueMark)); {
 	case !ok || o.part == "html":
@@ -185,7 +189,8 @@ func (o *output) Write(p []byte) (int, error) {
 	if o.err != nil {
 		return 0, o.err
 	}
-	if *o.left -= len(o.text) - before; *o.left < 0 {
+	*o.left -= len(o.text) - before
+	if *o.left < 0 {
 		return 0, errTooLarge
 	}
 	return written, nil
@@ -208,13 +213,16 @@ func (o *output) literal(p []byte) {
 			}
 			o.addresses = nil
 			o.endMarkdown(o.stringStart)
-			o.textEnd, o.linkEnd = len(o.text), 0
-			o.inString, o.key = false, string(o.text[o.stringStart:])
+			o.textEnd = len(o.text)
+			o.linkEnd = 0
+			o.inString = false
+			o.key = string(o.text[o.stringStart:])
 			if o.placed < len(o.variables) {
 				o.place(o.decoded(o.stringStart))
 			}
 		case b == '"':
-			o.inString, o.stringStart = true, len(o.text)+1
+			o.inString = true
+			o.stringStart = len(o.text) + 1
 		case o.inString:
 		case b == ',':
 			o.key = ""
@@ -255,7 +263,8 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	isLink := hasLink && isOnlyURL(s)
 	switch {
 	case inURL && kind == kindText:
-		if s, err = o.encode(source, o.variable(fixedText, s, plain), query); err != nil {
+		s, err = o.encode(source, o.variable(fixedText, s, plain), query)
+		if err != nil {
 			return err
 		}
 	case inURL, kind == kindScalar, kind == kindEncoded:
@@ -455,7 +464,8 @@ func (o *output) endList() {
 // cutValues forgets what was printed after the end of the text.
 func (o *output) cutValues() {
 	end := len(o.text)
-	o.textEnd, o.linkEnd = min(o.textEnd, end), 0
+	o.textEnd = min(o.textEnd, end)
+	o.linkEnd = 0
 	o.markdownValues = slices.DeleteFunc(o.markdownValues, func(v markdownValue) bool { return v.start >= end })
 	if last := len(o.markdownValues) - 1; last >= 0 {
 		o.markdownValues[last].end = min(o.markdownValues[last].end, end)

@@ -248,13 +248,15 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		b := &bounds{fits: s.least, next: s.least} // if the least is too long, one trial shows it
 		for i, v := range all {
 			if v.kind&s.kinds != 0 && v.length > s.least && slices.Contains(e.Texts, v.in) {
-				b.indexes, b.not = append(b.indexes, i), max(b.not, v.length)
+				b.indexes = append(b.indexes, i)
+				b.not = max(b.not, v.length)
 			}
 		}
 		byField[e.Field] = b
 	}
 	for {
-		tried, done := maps.Clone(chosen), true
+		tried := maps.Clone(chosen)
+		done := true
 		for _, b := range byField {
 			done = done && b.not-b.fits <= 1
 			for _, i := range b.indexes {

@@ -174,12 +174,14 @@ func (f formats) spell(s string) string {
 }
 
 func (f formats) plural(count any, first string, rest ...string) (string, error) {
-	n, t := number(count), f.tag()
+	n := number(count)
+	t := f.tag()
 	given := append([]string{first}, rest...)
 	if n == nil {
 		return "", problem("needs a number")
 	}
-	form, forms := locale.Form(t, n), locale.Forms(t)
+	form := locale.Form(t, n)
+	forms := locale.Forms(t)
 	if f.english() || len(forms) == 1 { // in English, -1 is plural
 		form = map[bool]string{true: "one", false: "other"}[equal(count, 1)]
 	}

@@ -103,7 +103,8 @@ func compare(a, b any) (order int, ok bool) {
 	if isText(a) && isText(b) {
 		return strings.Compare(reflect.ValueOf(a).String(), reflect.ValueOf(b).String()), true
 	}
-	x, y := number(a), number(b)
+	x := number(a)
+	y := number(b)
 	if x == nil || y == nil {
 		return 0, false
 	}
@@ -144,7 +145,8 @@ func (f *file) truncate(characters int, value any) (any, error) {
 	if v.Kind() != reflect.String {
 		return nil, problem("needs a string")
 	}
-	s, ellipsis := v.String(), ellipsisOf(f.limits)
+	s := v.String()
+	ellipsis := ellipsisOf(f.limits)
 	if f.limits == size.SMS && characters <= len(ellipsis) { // it would leave no text
 		ellipsis = ""
 	}

@@ -72,7 +72,8 @@ func spaceOf(pipe *parse.PipeNode) string {
 }
 
 func guardAction(part string, pipe *parse.PipeNode) {
-	source, last := sourceOf(pipe.Cmds[0]), functionOf(pipe, len(pipe.Cmds)-1)
+	source := sourceOf(pipe.Cmds[0])
+	last := functionOf(pipe, len(pipe.Cmds)-1)
 	warning := formatNote(pipe.Cmds[len(pipe.Cmds)-1])
 	guardPipe(pipe, false)
 	if warning != "" && len(pipe.Decl) == 0 { // only at the end, because another function could cut the note
@@ -149,7 +150,8 @@ func guardArgument(arg parse.Node, mayBeMissing bool) parse.Node {
 	case *parse.PipeNode:
 		guardPipe(arg, mayBeMissing)
 	case *parse.FieldNode:
-		from, names = &parse.DotNode{NodeType: parse.NodeDot, Pos: arg.Pos}, arg.Ident
+		from = &parse.DotNode{NodeType: parse.NodeDot, Pos: arg.Pos}
+		names = arg.Ident
 	case *parse.VariableNode:
 		from, names = &parse.VariableNode{
 			NodeType: parse.NodeVariable,
@@ -157,7 +159,8 @@ func guardArgument(arg parse.Node, mayBeMissing bool) parse.Node {
 			Ident:    arg.Ident[:1],
 		}, arg.Ident[1:]
 	case *parse.ChainNode:
-		from, names = arg.Node.Copy(), arg.Field
+		from = arg.Node.Copy()
+		names = arg.Field
 	}
 	if !mayBeMissing || len(names) == 0 {
 		return arg

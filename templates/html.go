@@ -34,13 +34,15 @@ func buildHTML(all trees, funcs template.FuncMap, own []string) (executor, error
 		return t, nil
 	}
 	// Remove only those conditional comments whose variables cannot be escaped.
-	if t, _ = try(dropped...); t == nil {
+	t, _ = try(dropped...)
+	if t == nil {
 		return escapeHTML(all, funcs, allowed) // its error quotes the source without signs
 	}
 	for _, at := range dropped {
 		fewer := slices.DeleteFunc(slices.Clone(dropped), func(s string) bool { return s == at })
 		if better, _ := try(fewer...); better != nil {
-			t, dropped = better, fewer
+			t = better
+			dropped = fewer
 		}
 	}
 	return t, nil
@@ -75,7 +77,8 @@ func fuse(node parse.Node) {
 	if !ok {
 		return
 	}
-	pipe, at := action.Pipe, len(action.Pipe.Cmds)-3
+	pipe := action.Pipe
+	at := len(action.Pipe.Cmds) - 3
 	if at > 0 && functionOf(pipe, at) == "_present" && functionOf(pipe, at+1) == "_locate" && functionOf(pipe, at+2) == "_html_template_htmlescaper" {
 		pipe.Cmds = append(pipe.Cmds[:at], call("_text", pipe.Cmds[at].Args[1]))
 	}
@@ -207,9 +210,11 @@ func (p *protector) list(tree *parse.Tree, list *parse.ListNode, inside bool) bo
 
 // text adds signs to the text between two actions, and reports whether it ends inside a conditional comment.
 func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bool {
-	rest, out := string(node.Text), ""
+	rest := string(node.Text)
+	out := ""
 	if angle := angleAhead.FindString(rest); angle != "" {
-		out, rest = angle[:len(angle)-1]+signAngle.with("")+">", rest[len(angle):]
+		out = angle[:len(angle)-1] + signAngle.with("") + ">"
+		rest = rest[len(angle):]
 	}
 	if end := commentEnd.FindStringIndex(rest); inside && end != nil {
 		out += protectContent(rest[:end[1]]) + "<!--" + signProbe.with("") + "-->" + signClose.with("")
@@ -218,9 +223,11 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 		p.closers = append(p.closers, node)
 	}
 	for start := conditional.FindStringIndex(rest); start != nil && !inside; start = conditional.FindStringIndex(rest) {
-		out, rest = out+protectMarkup(rest[:start[0]]), rest[start[0]:]
+		out = out + protectMarkup(rest[:start[0]])
+		rest = rest[start[0]:]
 		if end := commentEnd.FindStringIndex(rest); end != nil { // without actions, its content does not matter
-			out, rest = out+span(rest[:end[1]], "<!--"+rest[2:end[0]]+"-->"), rest[end[1]:]
+			out = out + span(rest[:end[1]], "<!--"+rest[2:end[0]]+"-->")
+			rest = rest[end[1]:]
 			continue
 		}
 		at := location(tree, &parse.TextNode{Pos: node.Pos + parse.Pos(len(node.Text)-len(rest))})
@@ -275,7 +282,8 @@ func restore(printed string) string {
 	}
 	pieces := strings.Split(printed, signMark)
 	page := append(make([]byte, 0, len(printed)), pieces[0]...)
-	inComment, needsValue := false, false
+	inComment := false
+	needsValue := false
 	for i := 1; i < len(pieces); i++ {
 		code, text, _ := strings.Cut(pieces[i][1:], "z")
 		argument, _ := hex.DecodeString(code) // sign.with wrote it
@@ -306,7 +314,8 @@ func restore(printed string) string {
 		if needsValue && strings.IndexAny(text, spaces+">") == 0 { // the next attribute would become the value
 			page = append(page, `""`...)
 		}
-		page, needsValue = append(page, text...), needsValue && text == ""
+		page = append(page, text...)
+		needsValue = needsValue && text == ""
 	}
 	return string(page)
 }

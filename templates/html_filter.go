@@ -180,7 +180,8 @@ func filter(harmless, fault string, check func(value any, text string) (string, 
 		}
 		var found job
 		if text := string(found.takeNotes([]byte(v.text))); text != v.text {
-			value, v.text = text, text
+			value = text
+			v.text = text
 		}
 		out, ok := check(value, v.text)
 		if !ok {

@@ -152,7 +152,8 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		if !isTemplate(name) || isStrayLayout(name) {
 			continue
 		}
-		dir, stem := path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension)
+		dir := path.Dir(name)
+		stem := strings.TrimSuffix(normalize(path.Base(name)), extension)
 		key := path.Join(dir, stem)
 		if paths[key] != "" {
 			return nil, fmt.Errorf("%s and %s are for the same channel and locale", paths[key], name)
@@ -170,7 +171,8 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		case len(dir) > maxNameBytes || !validName.MatchString(dir):
 			return nil, fmt.Errorf("%s: must be in a directory, as in welcome/email.tmpl, whose name %s", name, nameRule)
 		default:
-			parsed[key], l.names[dir] = defined, true
+			parsed[key] = defined
+			l.names[dir] = true
 		}
 	}
 	if len(parsed)+len(catalogues) == 0 && !cfg.Reload {
@@ -179,7 +181,8 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 	l.catalogue, l.warnings = locale.Load(catalogues)
 	l.findUnused()
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
-		if l.files[key], err = l.compile(paths[key], key, parsed[key], l.layoutOf(key)); err != nil {
+		l.files[key], err = l.compile(paths[key], key, parsed[key], l.layoutOf(key))
+		if err != nil {
 			return nil, l.withRightName(paths[key], err)
 		}
 	}
@@ -222,7 +225,8 @@ func (l *library) listStems() {
 		if locale.IsLanguage(strings.TrimPrefix(path.Ext(key), ".")) {
 			key = strings.TrimSuffix(key, path.Ext(key))
 		}
-		name, stem := path.Dir(key), path.Base(key)
+		name := path.Dir(key)
+		stem := path.Base(key)
 		stems := l.stems[name]
 		if l.files[l.nearest(key, "", l.files[key] != nil)] != nil && !slices.Contains(stems, stem) {
 			stems = append(stems, stem)
@@ -246,7 +250,8 @@ func (l *library) nearest(stem, wanted string, stemExists bool) string {
 		return stem
 	}
 	// A file without a locale is in the default language, and may be nearer than a regional one.
-	all, usual := named, normalize(cmp.Or(l.locale, "en"))
+	all := named
+	usual := normalize(cmp.Or(l.locale, "en"))
 	if stemExists && !slices.ContainsFunc(named, func(tag string) bool { return strings.HasPrefix(usual+"-", tag+"-") }) {
 		all = append(slices.Clip(named), usual)
 	}
@@ -286,7 +291,8 @@ func (l *library) find(name string, channel notifyq.Channel, wanted string) (*fi
 
 // compile turns the definitions of the named file into its parts.
 func (l *library) compile(name, key string, own, shared trees) (f *file, err error) {
-	base, outside := baseOf(path.Base(name)), own[name]
+	base := baseOf(path.Base(name))
+	outside := own[name]
 	if outside == nil {
 		return l.compileParts(name, key, own, shared)
 	}
@@ -322,10 +328,12 @@ func (l *library) compileParts(name, key string, own, shared trees) (f *file, er
 	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
 		f.language = ending
 	}
-	if f.markup, err = markupOf(base, own); err != nil {
+	f.markup, err = markupOf(base, own)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	f.limits, f.wrapsText = declaredLimits(base, f.markup, own), f.mail && shared["text"] != nil
+	f.limits = declaredLimits(base, f.markup, own)
+	f.wrapsText = f.mail && shared["text"] != nil
 	all := trees{}
 	maps.Copy(all, shared)
 	maps.Copy(all, own)
@@ -357,14 +365,16 @@ func (l *library) buildParts(f *file, own, shared, all trees) (err error) {
 		if own[part] == nil {
 			continue
 		}
-		if f.bare[part], err = l.build(part, all, funcs); err != nil {
+		f.bare[part], err = l.build(part, all, funcs)
+		if err != nil {
 			return err
 		}
 		f.parts[part] = f.bare[part]
 		if f.mail && shared[part] != nil {
 			wrapped := maps.Clone(all)
 			wrapped[part], wrapped["content"] = shared[part], own[part]
-			if f.parts[part], err = l.build(part, wrapped, funcs); err != nil {
+			f.parts[part], err = l.build(part, wrapped, funcs)
+			if err != nil {
 				return err
 			}
 		}

@@ -91,10 +91,12 @@ func (o *output) endMarkdown(from int) {
 		return
 	}
 	var source strings.Builder
-	done, kept := from, values[:0]
+	done := from
+	kept := values[:0]
 	for _, v := range values {
 		source.WriteString(o.decode(o.text[done:v.start]))
-		v.text, done = o.decode(o.text[v.start:v.end]), v.end
+		v.text = o.decode(o.text[v.start:v.end])
+		done = v.end
 		// An empty value matters only where it separates two delimiters.
 		if v.text != "" || v.start > 0 && o.text[v.start-1] == '`' && bytes.HasPrefix(o.text[v.end:], []byte("`")) {
 			source.WriteString(valueMark)
@@ -162,7 +164,8 @@ type code struct {
 
 // codeIn returns the code in CommonMark text. Where parsers could disagree it finds none, so values stay escaped.
 func codeIn(s string) (all []code) {
-	paragraph, inHTML := 0, false
+	paragraph := 0
+	inHTML := false
 	for at := 0; at < len(s); {
 		line, _, _ := strings.Cut(s[at:], "\n")
 		next := min(at+len(line)+1, len(s))
@@ -172,7 +175,8 @@ func codeIn(s string) (all []code) {
 		}
 		inHTML = strings.TrimSpace(line) != "" && (inHTML || htmlBlockStart.MatchString(line))
 		if fence != nil || inHTML || blockStart.MatchString(line) {
-			all, paragraph = appendSpans(all, s[:at], paragraph), at
+			all = appendSpans(all, s[:at], paragraph)
+			paragraph = at
 		}
 		switch {
 		case inHTML:
@@ -182,9 +186,11 @@ func codeIn(s string) (all []code) {
 			if block.to < block.end || block.prefix == "" { // otherwise, its list or quote may end first
 				all = append(all, block)
 			}
-			next, paragraph = block.end, block.end
+			next = block.end
+			paragraph = block.end
 		case strings.HasPrefix(strings.TrimLeft(line, " \t>"), "#"): // a heading has one line
-			all, paragraph = appendSpans(all, s[:next], at), next
+			all = appendSpans(all, s[:next], at)
+			paragraph = next
 		}
 		at = next
 	}
@@ -206,7 +212,8 @@ func blockAt(s string, at int, prefix, fence string) code {
 		after := strings.TrimLeft(line[len(before):], fence[:1])
 		alone := strings.Trim(before, " \t>") == "" && len(before) < len(prefix)+4 && strings.TrimSpace(after) == ""
 		if found && at > c.from && (alone || strings.HasSuffix(before, valueMark)) {
-			c.to, c.end = at+len(before), at+len(line)-len(after)
+			c.to = at + len(before)
+			c.end = at + len(line) - len(after)
 			break
 		}
 		at += len(line)
@@ -230,7 +237,8 @@ func appendSpans(all []code, s string, at int) []code {
 			at += 2
 		case closer < len(runs[n]):
 			to := runs[n][closer]
-			all, at = append(all, code{start: at, from: at + n, to: to, end: to + n}), to+n
+			all = append(all, code{start: at, from: at + n, to: to, end: to + n})
+			at = to + n
 		default:
 			at += max(n, 1)
 		}
@@ -242,7 +250,8 @@ func backticks(s string) int { return len(s) - len(strings.TrimLeft(s, "`")) }
 
 // delimiterFor returns a run of the delimiter's character that is longer than any in the content.
 func delimiterFor(content, delimiter string) string {
-	n, run := len(delimiter), 0
+	n := len(delimiter)
+	run := 0
 	for i := range len(content) {
 		run++
 		if content[i] != delimiter[0] {
@@ -317,7 +326,8 @@ func (w *markdownWriter) span(delimiter, content string, inTable bool) {
 	isPadded := func(s string) bool {
 		return strings.HasPrefix(s, " ") && strings.HasSuffix(s, " ") && strings.Trim(s, " ") != ""
 	}
-	if content = strings.ReplaceAll(content, "\n", " "); isPadded(content) {
+	content = strings.ReplaceAll(content, "\n", " ")
+	if isPadded(content) {
 		content = content[1 : len(content)-1]
 	}
 	content = w.asTyped(content, func(s string) string {
@@ -379,7 +389,8 @@ func (w *markdownWriter) prose(source string) {
 		if open := strings.LastIndexByte(before, '<'); open >= 0 {
 			if link, rest, ok := w.autolink(source[open+1:]); ok {
 				w.out.WriteString(source[:open+1] + link + ">")
-				source, inDestination = rest, false
+				source = rest
+				inDestination = false
 				continue
 			}
 		}

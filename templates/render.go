@@ -121,8 +121,10 @@ func (j *job) view(m templated, scheduledAt time.Time) *view {
 		job:         j,
 		user:        m.user,
 	}
-	v.Data, v.shared = m.variables(j.modifiesData), m.shared
-	v.items, v.forTelegram = []*view{v}, m.kept["telegram"] != nil
+	v.Data = m.variables(j.modifiesData)
+	v.shared = m.shared
+	v.items = []*view{v}
+	v.forTelegram = m.kept["telegram"] != nil
 	v.chat = cmp.Or(chatOf(m.kept["subscription"]), j.sampleChat)
 	return v
 }
@@ -167,7 +169,8 @@ func (v *view) Items() []*view {
 
 // TextFromHTML returns the text and links of the part "html".
 func (v *view) TextFromHTML() (string, error) {
-	j, left := v.job, maxRenderedBytes
+	j := v.job
+	left := maxRenderedBytes
 	page := j.page
 	if page == nil {
 		return "", problem(`needs the part "html", and cannot be used in it`)
@@ -234,7 +237,8 @@ type draft struct {
 func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (draft, error) {
 	j.dependOn(f.version)
 	j.lastHTML = printedHTML{}
-	d, left := draft{members: members{}}, maxRenderedBytes
+	d := draft{members: members{}}
+	left := maxRenderedBytes
 	for _, part := range partNames {
 		if parts[part] == nil {
 			continue
@@ -343,7 +347,8 @@ func describe(f *file, err error) error {
 		return fmt.Errorf("%s: cannot be executed", f.path)
 	}
 	source := cmp.Or(f.dates.texts[found[1]], found[2])
-	at, reason := found[1]+": "+source, found[3]
+	at := found[1] + ": " + source
+	reason := found[3]
 	switch {
 	case isKnown:
 		return fmt.Errorf("%s %w", at, known)

@@ -61,7 +61,8 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 		return result, nil
 	}
 	j.policyZone = func() string { return options.policyZone }
-	v, item := j.view(m, now), notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
+	v := j.view(m, now)
+	item := notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
 	try := func() (alone, whole members, err error) {
 		j.known = result.lengths // the search would take most of the caller's transaction
 		j.usedItems = false
@@ -139,10 +140,12 @@ type cacheKey struct {
 
 func (k cacheKey) and(usedUser bool, u user, usedZone bool, zone string) cacheKey {
 	if usedUser {
-		k.usedUser, k.user = true, u
+		k.usedUser = true
+		k.user = u
 	}
 	if usedZone {
-		k.usedZone, k.zone = true, zone
+		k.usedZone = true
+		k.zone = zone
 	}
 	return k
 }
@@ -185,8 +188,10 @@ func (c *cache) put(key cacheKey, result checked) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.bytes += weight; c.entries == nil || c.bytes > maxCacheBytes {
-		c.entries, c.bytes = map[cacheKey]checked{}, weight
+	c.bytes += weight
+	if c.entries == nil || c.bytes > maxCacheBytes {
+		c.entries = map[cacheKey]checked{}
+		c.bytes = weight
 	}
 	c.entries[key] = result
 	if result.lengths != nil {

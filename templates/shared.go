@@ -122,7 +122,8 @@ func decodedSize(data []byte) int {
 func (s *sharedPayloads) find(key sharedKey) (e *sharedPayload, repeated bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e = s.entries[key]; e != nil {
+	e = s.entries[key]
+	if e != nil {
 		e.used = true
 		return e, false
 	}
@@ -144,7 +145,8 @@ func (s *sharedPayloads) add(key sharedKey, e *sharedPayload, size int) {
 		s.entries = map[sharedKey]*sharedPayload{}
 		time.AfterFunc(sweepEvery, s.sweep)
 	}
-	e.reserved, e.used = size, true
+	e.reserved = size
+	e.used = true
 	s.entries[key] = e
 }
 
@@ -194,7 +196,8 @@ func (e *sharedPayload) textOf(f formats, page string) string {
 }
 
 func parseAny(payload []byte) (m templated, isTemplate bool, err error) {
-	if m, err = parsePayload(payload); err != nil && !content.IsTemplate(payload) {
+	m, err = parsePayload(payload)
+	if err != nil && !content.IsTemplate(payload) {
 		return m, false, nil
 	}
 	return m, true, err
@@ -279,7 +282,8 @@ func shareLoops(list *parse.ListNode) {
 			shareLoops(branchOf(node).ElseList)
 			continue
 		}
-		id, dot := literal(rand.Text(), node), &parse.DotNode{NodeType: parse.NodeDot}
+		id := literal(rand.Text(), node)
+		dot := &parse.DotNode{NodeType: parse.NodeDot}
 		start, end := blankIf()
 		start.Pipe, end.Pipe = group(call("_startLoop", id, dot)), group(call("_endLoop", id, dot))
 		start.List.Nodes = []parse.Node{node, end}

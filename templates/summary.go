@@ -19,7 +19,8 @@ func (j *job) translate(d *notifyq.Delivery) json.RawMessage {
 		payloads[i] = item.Payload
 	}
 	translations := summaries.Translations(string(d.Channel), payloads, j.digestWords(j.locale, len(payloads)))
-	m, changed := membersOf(d.Payload), false
+	m := membersOf(d.Payload)
+	changed := false
 	for _, name := range []string{"subject", "title", "text"} {
 		if own := cmp.Or(translations[text(m[name])], text(m[name])); own != text(m[name]) {
 			m[name], _ = marshal(own) // unlike quote, it keeps the unsubscribe placeholder

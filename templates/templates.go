@@ -102,10 +102,12 @@ func (s *Set) current() (*library, error) {
 		return s.library, s.err
 	}
 	sources := map[string]string{}
-	s.err, s.readAt = readSources(s.cfg.FS, ".", sources), time.Now()
+	s.err = readSources(s.cfg.FS, ".", sources)
+	s.readAt = time.Now()
 	if s.err == nil && (s.library == nil || !maps.Equal(sources, s.library.sources)) {
 		var loaded *library
-		if loaded, s.err = load(s.cfg, sources); s.err == nil {
+		loaded, s.err = load(s.cfg, sources)
+		if s.err == nil {
 			s.library = loaded
 			for _, warning := range loaded.warnings {
 				s.cfg.Logger.Warn("template.load_warning", "warning", warning)
@@ -128,7 +130,8 @@ func (s *Set) Attach(cfg *notifyq.ClientConfig) {
 
 // wrapValidators makes the validators in cfg render too, for programs that call them. A client gives them rendered payloads.
 func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
-	payloads, validate := cfg.Payloads, cfg.Validate
+	payloads := cfg.Payloads
+	validate := cfg.Validate
 	cfg.Payloads = maps.Clone(payloads)
 	for channel, check := range payloads {
 		cfg.Payloads[channel] = markedLike(check, func(payload json.RawMessage) error {
@@ -140,7 +143,8 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 	}
 	cfg.Validate = markedLike(validate, func(n notifyq.Notification) (err error) {
 		if content.IsTemplate(n.Payload) {
-			if n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User)); err != nil {
+			n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User))
+			if err != nil {
 				return err
 			}
 		}
@@ -166,7 +170,8 @@ func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) er
 	if err != nil {
 		return nil, asInvalid(err)
 	}
-	if err = checkPayload(check, rendered); err == nil {
+	err = checkPayload(check, rendered)
+	if err == nil {
 		return rendered, nil
 	}
 	if m, _ := parsePayload(n.Payload); m.lenient { // render has parsed it
@@ -329,7 +334,8 @@ func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (pr
 	var malformed error
 	if !isSummary(d) {
 		parsed, isTemplate, err := s.shared.parse(memory, d.Tenant, d.Payload, d.Sensitive)
-		m, malformed = &parsed, err
+		m = &parsed
+		malformed = err
 		if !isTemplate {
 			return prepared{}, nil
 		}
@@ -386,7 +392,8 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *templated) (prepared,
 func (j *job) prepare(d *notifyq.Delivery, m *templated) (err error) {
 	var rendered members
 	if m == nil {
-		if rendered, err = j.digest(d.DigestKey, d.Items); rendered == nil && err == nil {
+		rendered, err = j.digest(d.DigestKey, d.Items)
+		if rendered == nil && err == nil {
 			d.Payload = j.translate(d)
 		}
 	} else {

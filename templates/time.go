@@ -44,7 +44,8 @@ func printedLayout(node parse.Node) (layout *parse.StringNode, method string) {
 		return nil, ""
 	}
 	args := action.Pipe.Cmds[len(action.Pipe.Cmds)-1].Args
-	if method = path.Ext(args[0].String()); len(args) > 1 && (method == ".Date" || method == ".Format") {
+	method = path.Ext(args[0].String())
+	if len(args) > 1 && (method == ".Date" || method == ".Format") {
 		layout, _ = args[1].(*parse.StringNode)
 	}
 	return layout, method
@@ -92,7 +93,8 @@ func (v *view) Date(layout string, value any) (string, error) {
 	if !hasClock {
 		var ok bool
 		s, _ := value.(string)
-		if t, hasClock, ok = timing.ParseDateOrTime(s); !ok {
+		t, hasClock, ok = timing.ParseDateOrTime(s)
+		if !ok {
 			return "", timeRule
 		}
 	}
@@ -147,7 +149,8 @@ func dateCallsIn(all trees) (calls dateCalls) {
 // addList also notes where the dot comes from, because {{$.Date "date" .}} names no variable.
 func (c *dateCalls) addList(list *parse.ListNode, within string) {
 	for i := 0; list != nil && i < len(list.Nodes); i++ {
-		node, inner := list.Nodes[i], within
+		node := list.Nodes[i]
+		inner := within
 		c.addPipe(pipeOf(node), within)
 		if node.Type() == parse.NodeWith || node.Type() == parse.NodeRange {
 			inner = " in " + pipeOf(node).String()
@@ -169,7 +172,8 @@ func (c *dateCalls) addPipe(pipe *parse.PipeNode, within string) {
 			continue
 		}
 		if c.texts == nil {
-			c.texts, c.faults = map[string]string{}, map[string]string{}
+			c.texts = map[string]string{}
+			c.faults = map[string]string{}
 		}
 		c.texts[location(nil, args[0])] = (&parse.PipeNode{Cmds: pipe.Cmds[:i+1]}).String() + within
 		if !isDate {

@@ -24,7 +24,8 @@ func layoutFault(layout string, hasStyles bool) string {
 	if hasStyles && isStyle(layout) || len(layout) > maxLayoutBytes {
 		return ""
 	}
-	style, meant := nearestStyle(layout), meantLayout(layout)
+	style := nearestStyle(layout)
+	meant := meantLayout(layout)
 	fault := fmt.Sprintf("the layout %q prints %q for 19 March 2030 at 16:45", layout, exampleTime.Format(layout))
 	switch {
 	case style != "" && !hasStyles:
@@ -36,7 +37,8 @@ func layoutFault(layout string, hasStyles bool) string {
 	case meant == layout:
 		return ""
 	}
-	if style = styleLike(meant); style != "" && hasStyles {
+	style = styleLike(meant)
+	if style != "" && hasStyles {
 		return fmt.Sprintf("%s; did you mean %q, or the style %q?", fault, meant, style)
 	}
 	return fmt.Sprintf("%s; did you mean %q?", fault, meant)
@@ -55,7 +57,8 @@ func showsHour(layout string) bool  { return shows(layout, exampleTime.Add(time.
 
 // styleLike returns the style that shows the same as a layout, or "".
 func styleLike(layout string) string {
-	kind, width := "date", "short "
+	kind := "date"
+	width := "short "
 	switch {
 	case strings.HasPrefix(layout, "2006-") || strings.HasPrefix(layout, "200601"): // it is probably for a program
 		return ""
@@ -229,7 +232,8 @@ func translateElements(layout string) string {
 		})
 	}
 	// Beside Go's elements, a letter such as the h of 15h04 is text.
-	isGo, list := goElements.MatchString(strings.NewReplacer("HH24", "", "HH12", "").Replace(layout)), letterElements
+	isGo := goElements.MatchString(strings.NewReplacer("HH24", "", "HH12", "").Replace(layout))
+	list := letterElements
 	if !isGo && phpLayout.MatchString(layout) && !strings.Contains(layout, "MM") && !strings.Contains(layout, "dd") {
 		list = phpElements
 	}
@@ -266,7 +270,8 @@ func translateWord(list, word string) string {
 		if !ok || len(run) == 1 && list != phpElements && !strings.Contains("TZAa", run) { // "at" and "de" are words
 			return word
 		}
-		meant, rest = meant+element, after
+		meant = meant + element
+		rest = after
 	}
 	return meant
 }
@@ -280,13 +285,17 @@ func hasPeriod(layout string) bool {
 
 // meantClock corrects a match of layoutClock.
 func meantClock(m []string, layout string) string {
-	hour, minute := m[1], m[3]
+	hour := m[1]
+	minute := m[3]
 	separator := m[2]
-	second, fraction := m[4], m[5]
-	period, offset := m[7], m[8]
+	second := m[4]
+	fraction := m[5]
+	period := m[7]
+	offset := m[8]
 	if m[6] != "" {
 		period = m[0][len(m[6]) : len(m[0])-len(m[7])-len(offset)]
-		if hour, minute, _ = strings.Cut(m[6], "."); minute != "" {
+		hour, minute, _ = strings.Cut(m[6], ".")
+		if minute != "" {
 			separator = "."
 		}
 	}
@@ -323,10 +332,12 @@ func meantDate(date string) string {
 	n := digitRun().FindAllString(date, 3)
 	separator := date[len(n[0]) : len(n[0])+(len(date)-len(n[0]+n[1]+n[2]))/2]
 	has := func(i int, elements ...string) bool { return slices.Contains(elements, n[i]) }
-	day, month := "02", "01"
+	day := "02"
+	month := "01"
 	year := "06"
 	if len(n[1]) == 1 || len(n[0]) == 1 {
-		day, month = "2", "1"
+		day = "2"
+		month = "1"
 	}
 	if len(n[0]) == 4 || len(n[2]) == 4 {
 		year = "2006"
@@ -395,7 +406,8 @@ func meantName(word, layout string) string {
 	}
 	isMonth, isWeekday := januaries.MatchString(word), mondays.MatchString(word) && word != "mon" // French for "my"
 	for i := range 12 {
-		month, weekday := time.Month(i+1).String(), time.Weekday(i%7).String()
+		month := time.Month(i + 1).String()
+		weekday := time.Weekday(i % 7).String()
 		isMonth = isMonth || word == month || word == month[:3] || word == strings.ToUpper(month[:3])
 		isWeekday = isWeekday || word == weekday || word == weekday[:3] && showsMonth(layout) || word == weekday[:3] && strings.HasPrefix(layout, word+",")
 	}

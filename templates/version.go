@@ -24,7 +24,8 @@ func versionOf(texts []string) string {
 
 // setVersion covers only the definitions that f can reach, so that a new email footer does not change an SMS.
 func (f *file) setVersion(own, shared, all trees) {
-	texts, seen := []string{f.language}, map[*parse.Tree]bool{nil: true}
+	texts := []string{f.language}
+	seen := map[*parse.Tree]bool{nil: true}
 	var add func(name string, tree *parse.Tree)
 	add = func(name string, tree *parse.Tree) {
 		if seen[tree] {

@@ -91,6 +91,7 @@ func (f *fanOut) dropItem(a *addressee) {
 	a.item = nil
 	a.reached = false
 	a.channels[Inbox] = skipCap
-	a.notice, a.createdAt = noticeID(f.now), f.now
+	a.notice = noticeID(f.now)
+	a.createdAt = f.now
 	f.payloads.warn(Inbox, "the item was not stored, because the tenant has reached its inboxItems cap")
 }

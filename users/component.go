@@ -42,7 +42,8 @@ var componentModule = sync.OnceValue(func() module {
 
 // serveComponent allows every origin, because the script is the same for everybody.
 func serveComponent(w http.ResponseWriter, r *http.Request) {
-	m, header := componentModule(), w.Header()
+	m := componentModule()
+	header := w.Header()
 	header.Set("Content-Type", "text/javascript; charset=utf-8")
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Access-Control-Allow-Origin", "*")
@@ -88,7 +89,8 @@ func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s sessio
 			return v, err
 		}
 		offered, err := s.c.timing(ctx, s.id)
-		v.Groups, v.Timing = viewGroups(words, list, &offered), timingView(words, list, &offered)
+		v.Groups = viewGroups(words, list, &offered)
+		v.Timing = timingView(words, list, &offered)
 		return v, err
 	})
 }

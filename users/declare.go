@@ -96,10 +96,12 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 	warnings = append(warnings, cat.warning(func(next Category, kind settingdiff.Kind) []string { return settingdiff.Of(cat.old, next, kind) }))
 
 	p := declaring[policy.Rules]{subject: fmt.Sprintf("policy %q", name), history: history["set_policy"], next: rules}
-	p.old, p.exists = policy.Decode(row).Rules, row.Rules != ""
+	p.old = policy.Decode(row).Rules
+	p.exists = row.Rules != ""
 	if key := (store.PolicyKey{Category: name}); p.supersedes() {
 		// An operator may have changed the policy since it was read. Locking it earlier would need the right to change it.
-		if row, p.exists, err = c.core.Store.LockPolicy(ctx, q, key); err != nil {
+		row, p.exists, err = c.core.Store.LockPolicy(ctx, q, key)
+		if err != nil {
 			return nil, err
 		}
 		p.old = policy.Decode(row).Rules
@@ -137,7 +139,8 @@ func (d *declaring[T]) supersedes() bool {
 
 // warning describes what the declaration loses or leaves alone, or returns "". lost compares old with another value.
 func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
-	next, last := declarationOf(d.next), ""
+	next := declarationOf(d.next)
+	last := ""
 	if len(d.history) > 0 {
 		last = d.history[len(d.history)-1]
 	}

@@ -92,7 +92,8 @@ func (c *Client) checkDevice(id string, d Device) (contact, error) {
 	}
 	device, err := c.contactOf(d.Channel, d.Token)
 	if subscription != nil {
-		device.subscription, err = string(subscription), renamed("Subscription", err)
+		device.subscription = string(subscription)
+		err = renamed("Subscription", err)
 	} else {
 		err = renamed("Token", err)
 	}
@@ -186,7 +187,8 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 		if err != nil {
 			return err
 		}
-		ref, unchanged := locked.String(), false
+		ref := locked.String()
+		unchanged := false
 		args := []any{c.tenant, ref, string(device.channel), device.canonical, device.address, device.subscription}
 		if err := c.query(ctx, q, renewDeviceSQL, args, []any{&unchanged}, nil); err != nil {
 			return err
@@ -307,7 +309,8 @@ func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) 
 	var channel, token string
 	var channels, tokens, ids []string
 	err := c.query(ctx, q, lastOwnedTokensSQL, []any{c.tenant, ref}, []any{&channel, &token}, func() error {
-		channels, tokens = append(channels, channel), append(tokens, token)
+		channels = append(channels, channel)
+		tokens = append(tokens, token)
 		return nil
 	})
 	if err != nil {
@@ -336,7 +339,8 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 	}
 	return c.write(ctx, "remove device", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
-		args, found := []any{c.tenant, ref.String(), string(d.Channel), device.canonical}, false
+		args := []any{c.tenant, ref.String(), string(d.Channel), device.canonical}
+		found := false
 		if err == nil {
 			err = c.query(ctx, q, removeDeviceSQL, args, []any{&found}, nil)
 		}
@@ -405,7 +409,8 @@ select count(*) from old`
 func (c *Client) removeDeadDevices(ctx context.Context) error {
 	const batch = 5000
 	started := time.Now()
-	at, id := started.Add(-7*day), uuid.Nil
+	at := started.Add(-7 * day)
+	id := uuid.Nil
 	if previous := c.sweptAt.Load(); previous != nil {
 		at = previous.Add(-time.Hour)
 	}

@@ -89,9 +89,11 @@ func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err err
 	if err != nil {
 		return page, err
 	}
-	sql, args := tenantUsersSQL, []any{tenant, after, p.Limit + 1}
+	sql := tenantUsersSQL
+	args := []any{tenant, after, p.Limit + 1}
 	if p.Search != "" {
-		sql, args = searchUsersSQL, append(args, p.AllTenants, p.Search, c.searchForms(p.Search))
+		sql = searchUsersSQL
+		args = append(args, p.AllTenants, p.Search, c.searchForms(p.Search))
 	} else if p.AllTenants {
 		sql = allUsersSQL
 	}
@@ -104,14 +106,16 @@ func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err err
 	}
 	if len(page.Items) > p.Limit {
 		last := &page.Items[p.Limit-1]
-		page.Items, page.NextCursor = page.Items[:p.Limit], base64.RawURLEncoding.EncodeToString([]byte(last.Tenant+"\n"+last.ID))
+		page.Items = page.Items[:p.Limit]
+		page.NextCursor = base64.RawURLEncoding.EncodeToString([]byte(last.Tenant + "\n" + last.ID))
 	}
 	return page, nil
 }
 
 // searchForms returns the canonical addresses that a term finds. Without a converter, a phone number is stored as it was given.
 func (c *Client) searchForms(term string) []string {
-	forms, number := c.core.Canonicals(term), address.Number(term)
+	forms := c.core.Canonicals(term)
+	number := address.Number(term)
 	if address.IsNational(term) && c.core.Canonical("SMS", term) == address.Canonical("SMS", term) {
 		return append(forms, address.Internationals(number)...)
 	}
@@ -139,7 +143,8 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 
 // readUsers runs a statement that selects summarySQL. An export also gets past contacts and subscriptions.
 func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sql string, args ...any) ([]UserSummary, error) {
-	all, u := []UserSummary{}, UserSummary{Contacts: []Contact{}}
+	all := []UserSummary{}
+	u := UserSummary{Contacts: []Contact{}}
 	var keys columns
 	err := c.query(ctx, q, sql, args, []any{person.Ref(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
 		all = append(all, u)

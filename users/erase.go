@@ -98,7 +98,8 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 		return c.queue.Erase(ctx, jobs)
 	}
 	ctx = core.SkipCopies(ctx) // eraseAddresses searches once, for all addresses
-	if total, err = c.queue.Erase(ctx, jobs); err != nil {
+	total, err = c.queue.Erase(ctx, jobs)
+	if err != nil {
 		return total, err
 	}
 	if err := c.eraseNotices(ctx, ref); err != nil {
@@ -143,7 +144,8 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		if err == nil && !shared {
 			erased, err = c.queue.Erase(quiet, notifyq.EraseParams{Recipient: address, Operation: op})
 		}
-		total.Cancelled, total.Erased = total.Cancelled+erased.Cancelled, total.Erased+erased.Erased
+		total.Cancelled = total.Cancelled + erased.Cancelled
+		total.Erased = total.Erased + erased.Erased
 		total.InFlight = max(total.InFlight, erased.InFlight) // the user's own are counted again by their address
 		// A national number is refused if it matches several countries, so it is shared too.
 		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
@@ -170,7 +172,8 @@ func (c *Client) isShared(ctx context.Context, id, address string) (shared bool,
 		if err != nil || slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {
 			return true, err
 		}
-		if p.Cursor = page.Next; p.Cursor == "" || len(page.Jobs) == 0 { // without a match, it goes on to scan provider IDs
+		p.Cursor = page.Next
+		if p.Cursor == "" || len(page.Jobs) == 0 { // without a match, it goes on to scan provider IDs
 			return false, nil
 		}
 	}

@@ -142,7 +142,8 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profi
 	}
 	var rows []*history
 	err = c.read(ctx, "explain user", func(q store.Querier) (err error) {
-		if profile.User, err = c.readSummary(ctx, q, id, false); err != nil {
+		profile.User, err = c.readSummary(ctx, q, id, false)
+		if err != nil {
 			return err
 		}
 		if err := c.readConsent(ctx, q, &profile); err != nil {
@@ -198,7 +199,8 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 		p.QuietHours = quiet.From + " to " + quiet.Until
 	}
 	chosen, err := c.loadChoices(ctx, q, ref)
-	p.Preferences, p.Blocks = make([]Choice, len(list)), []Block{}
+	p.Preferences = make([]Choice, len(list))
+	p.Blocks = []Block{}
 	for i := range list {
 		p.Preferences[i] = c.origin(&list[i], chosen[ref], contacts).shown()
 		p.Preferences[i].Category = list[i].Category
@@ -310,7 +312,8 @@ select n.id from @user_notices n
 // otherwise hide what has already happened.
 func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, before, start uuid.UUID, limit int) (rows []*history, err error) {
 	if slices.Compare(before[:], start[:]) <= 0 {
-		if rows, err = c.readHistory(ctx, q, u, before, limit); err != nil || len(rows) == limit || start == uuid.Max {
+		rows, err = c.readHistory(ctx, q, u, before, limit)
+		if err != nil || len(rows) == limit || start == uuid.Max {
 			return rows, err
 		}
 		before = uuid.Max
@@ -393,7 +396,8 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 	if err != nil {
 		return Outcome{}, err
 	}
-	job, cause := &why.Job, why.Causes[0]
+	job := &why.Job
+	cause := why.Causes[0]
 	if key := jobtext.CallerKey(job.IdempotencyKey); !job.ErasedAt.IsZero() && key != job.IdempotencyKey && strings.Contains(key, mask.Dots) {
 		h.Key = key // the erased address must stay masked
 	}

@@ -53,7 +53,8 @@ func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Ope
 		return u, invalid("tx", "cannot be used to export a user, because a rollback would remove the audit entry")
 	}
 	err = c.atomically(ctx, "export user", func(q store.Querier) (err error) {
-		if u, err = c.readSummary(ctx, q, id, true); err != nil {
+		u, err = c.readSummary(ctx, q, id, true)
+		if err != nil {
 			return err
 		}
 		return c.core.Store.AuditUser(ctx, q, action, c.tenant, *person.Ref(&u), store.By(op))
@@ -92,7 +93,8 @@ func (e *export) writeUser(ctx context.Context) error {
 	shared := []string{}
 	var timing chosenTiming
 	err := c.read(ctx, "export user", func(q store.Querier) (err error) {
-		if timing, err = c.loadTiming(ctx, q, ref); err != nil {
+		timing, err = c.loadTiming(ctx, q, ref)
+		if err != nil {
 			return err
 		}
 		chosen, err := c.loadChoices(ctx, q, ref)
@@ -216,7 +218,8 @@ func (e *export) writeMatches(ctx context.Context, p notifyq.ListParams, keep fu
 			}
 		}
 		// Without a match, a search goes on to scan provider IDs.
-		if p.Cursor = page.Next; err != nil || p.Cursor == "" || p.Search != "" && len(page.Jobs) == 0 {
+		p.Cursor = page.Next
+		if err != nil || p.Cursor == "" || p.Search != "" && len(page.Jobs) == 0 {
 			return err
 		}
 	}

@@ -251,7 +251,8 @@ func (f *fanOut) differs(a *addressee, fingerprint, hash []byte) bool {
 
 // load reads the category and locks the users. Its snapshot is taken after sharedLock.
 func (f *fanOut) load(ctx context.Context) error {
-	f.known, f.chosen = make(map[string]*addressee, len(f.n.To)), map[uuid.UUID]choices{}
+	f.known = make(map[string]*addressee, len(f.n.To))
+	f.chosen = map[uuid.UUID]choices{}
 	var row addressee
 	var purging bool
 	var definition string
@@ -261,7 +262,8 @@ func (f *fanOut) load(ctx context.Context) error {
 		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.policyZone, &f.inboxCap, &f.paused,
 		&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &earlier, &hash, &contacts, &preferences, &row.moved,
 	}
-	ids, tombstones := slices.Compact(slices.Sorted(slices.Values(f.n.To))), f.n.tombstones()
+	ids := slices.Compact(slices.Sorted(slices.Values(f.n.To)))
+	tombstones := f.n.tombstones()
 	err := f.c.query(ctx, f.q, audienceSQL, []any{f.c.tenant, ids, f.n.Key, f.n.Category, tombstones[0][0], tombstones[1], f.n.Group}, targets, func() error {
 		if row.ID == "" {
 			return nil
@@ -347,7 +349,8 @@ func (f *fanOut) plan(a *addressee) (err error) {
 	a.createdAt = f.now
 	a.dueAt = f.now
 	a.channels = map[notifyq.Channel]skip{}
-	if a.sendAt, a.expiresAt = f.n.timesIn(a.TimeZone); !a.sendAt.After(f.now) {
+	a.sendAt, a.expiresAt = f.n.timesIn(a.TimeZone)
+	if !a.sendAt.After(f.now) {
 		a.sendAt = time.Time{}
 	}
 	for i := range f.category.Via {
@@ -384,7 +387,8 @@ func (f *fanOut) whyOff(a *addressee, channel notifyq.Channel) skip {
 
 // noticeID returns a UUIDv7 with the database's time in microseconds, so that the inbox's order does not depend on callers' clocks.
 func noticeID(now time.Time) uuid.UUID {
-	id, micros := uuid.New(), uint64(now.UnixMicro())
+	id := uuid.New()
+	micros := uint64(now.UnixMicro())
 	binary.BigEndian.PutUint64(id[:], micros/1000<<16|0x7000|micros%1000<<2)
 	return id
 }
@@ -414,7 +418,8 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 	var rows columns
 	lost = make(map[string]*addressee, len(f.fresh))
 	for _, a := range f.fresh {
-		shown, scheduled := string(a.item), ""
+		shown := string(a.item)
+		scheduled := ""
 		if a.createdAt.After(f.now) || f.paused {
 			shown, scheduled = "", shown
 		}
@@ -479,7 +484,8 @@ func (f *fanOut) result(ctx context.Context) Result {
 		switch a := f.known[id]; {
 		case listed[id]:
 		case a == nil:
-			r.Unreached, unknown = append(r.Unreached, id), unknown+1
+			r.Unreached = append(r.Unreached, id)
+			unknown = unknown + 1
 		case a.replayed:
 			r.Replayed = append(r.Replayed, id)
 		case !a.reached:

@@ -34,7 +34,8 @@ type digestTime struct {
 func parseDigestTime(text string) (at digestTime, ok bool) {
 	name, clock, hasDay := strings.Cut(text, " ")
 	if !hasDay {
-		name, clock = time.Monday.String(), text
+		name = time.Monday.String()
+		clock = text
 	}
 	for at.day <= time.Saturday && !strings.EqualFold(name, at.day.String()) {
 		at.day++
@@ -157,7 +158,8 @@ const sendingTime = time.Hour
 
 // chosenWindow returns how long a job that is due at the given time waits for its user's digest, or zero if it does not.
 func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
-	a, d := j.to, &f.digests
+	a := j.to
+	d := &f.digests
 	frequency := d.timings[a.ref].frequency(f.n.Category, j.via.Channel)
 	at, offered := parseDigestTime(j.via.OfferDigestAt)
 	if frequency == Immediately || !offered || !f.canJoin(j) {

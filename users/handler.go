@@ -35,11 +35,13 @@ const (
 // checkHandler validates and normalizes URL and Origins.
 func (cfg *Config) checkHandler() (err error) {
 	if cfg.URL != "" {
-		if cfg.URL, err = baseurl.Parse(cfg.URL); err != nil {
+		cfg.URL, err = baseurl.Parse(cfg.URL)
+		if err != nil {
 			return invalid("URL", err.Error())
 		}
 	}
-	if cfg.Origins = slices.Clone(cfg.Origins); len(cfg.Origins) > maxOrigins {
+	cfg.Origins = slices.Clone(cfg.Origins)
+	if len(cfg.Origins) > maxOrigins {
 		return tooMany("Origins", maxOrigins)
 	}
 	for i, origin := range cfg.Origins {
@@ -88,7 +90,8 @@ func (c *Client) Handler() http.Handler {
 // routes returns new handlers by their patterns.
 func (c *Client) routes() map[string]http.HandlerFunc {
 	base := *c
-	base.tx, base.sqlTx = nil, nil
+	base.tx = nil
+	base.sqlTx = nil
 	// Part of the pool stays free for the application, even when every client reconnects or link scanners follow a large mailing.
 	size := int64(c.pool.Config().MaxConns)
 	h := &handler{
@@ -384,7 +387,8 @@ func inboxParams(rawQuery string) (p InboxParams, err error) {
 		case len(values) > 1:
 			return p, invalid(name, "must not be repeated")
 		case name == "limit":
-			if p.Limit, err = strconv.Atoi(value); err != nil || p.Limit == 0 {
+			p.Limit, err = strconv.Atoi(value)
+			if err != nil || p.Limit == 0 {
 				return p, invalid(name, "must be between 1 and 100")
 			}
 		case name == "unread" || name == "archived":
@@ -450,7 +454,8 @@ func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error 
 			member{name: "key", into: &selection.Key, rule: "must be a string"},
 			member{name: "group", into: &selection.Group, rule: "must be a string"},
 			member{name: "category", into: &selection.Category, rule: "must be a string"})
-		if err = cmp.Or(err, h.checkHidden(selection.Key, selection.Group)); err == nil {
+		err = cmp.Or(err, h.checkHidden(selection.Key, selection.Group))
+		if err == nil {
 			m.Changed, err = s.c.Mark(ctx, s.id, state, selection)
 		}
 		return m, err

@@ -175,7 +175,8 @@ func (c *Client) newFilter(key, group, category string) (filter, error) {
 
 // check returns the states that p selects, and the ID before which its page starts.
 func (p *InboxParams) check() (states []int16, before uuid.UUID, err error) {
-	states, before = []int16{stateUnseen, stateSeen, stateRead}, uuid.Max
+	states = []int16{stateUnseen, stateSeen, stateRead}
+	before = uuid.Max
 	if p.Cursor != "" {
 		ids := decodeIDs(p.Cursor, 1, 1)
 		if ids == nil {
@@ -308,17 +309,22 @@ type marking struct {
 func newMarking(state State, s Selection) (m marking, err error) {
 	switch state {
 	case Seen:
-		m.to, m.from = stateSeen, []int16{stateUnseen}
+		m.to = stateSeen
+		m.from = []int16{stateUnseen}
 	case Read:
-		m.to, m.from = stateRead, []int16{stateUnseen, stateSeen}
+		m.to = stateRead
+		m.from = []int16{stateUnseen, stateSeen}
 	case Archived:
-		m.to, m.from = stateArchived, []int16{stateUnseen, stateSeen, stateRead}
+		m.to = stateArchived
+		m.from = []int16{stateUnseen, stateSeen, stateRead}
 	case Unread:
-		m.to, m.from = stateSeen, []int16{stateRead, stateArchived}
+		m.to = stateSeen
+		m.from = []int16{stateRead, stateArchived}
 	default:
 		return m, invalid("State", "must be seen, read, unread or archived")
 	}
-	listed, filtered := decodeIDs(s.UpTo, 1, 1+maxCount), s.Key+s.Group+s.Category != ""
+	listed := decodeIDs(s.UpTo, 1, 1+maxCount)
+	filtered := s.Key+s.Group+s.Category != ""
 	switch m.ids = s.IDs; {
 	case filtered && (len(s.IDs) > 0 || s.UpTo != ""), !filtered && (len(s.IDs) == 0) == (s.UpTo == ""):
 		return m, invalid("IDs", "must have at least one entry, or else be omitted for one of upTo, key, group and category")
@@ -333,7 +339,8 @@ func newMarking(state State, s Selection) (m marking, err error) {
 	case state == Unread:
 		return m, invalid("UpTo", "cannot mark items as unread")
 	}
-	if m.ids = listed[1:]; len(m.ids) == maxCount {
+	m.ids = listed[1:]
+	if len(m.ids) == maxCount {
 		m.unreadUpTo = m.ids[maxCount-1]
 	}
 	if state == Archived {
@@ -354,7 +361,8 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 		changed = 0
 		ref, err := c.lockUser(ctx, q, id)
 		if err == nil && only.args != nil {
-			if err = c.showDue(ctx, q, ref); err == nil {
+			err = c.showDue(ctx, q, ref)
+			if err == nil {
 				m.ids, err = c.ids(ctx, q, only.findSQL, append([]any{ref, m.from, uuid.Max, math.MaxInt32}, only.args...)...)
 			}
 		}

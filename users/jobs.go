@@ -61,7 +61,8 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	if decided && !f.allows(a, via.Channel) {
 		return f.whyOff(a, via.Channel)
 	}
-	contacts, fallbacks := a.on(via.Channel), a.on(via.Fallback)
+	contacts := a.on(via.Channel)
+	fallbacks := a.on(via.Fallback)
 	switch {
 	case via.Fallback == "":
 	case len(contacts) > 0:
@@ -133,7 +134,8 @@ func (f *fanOut) schedule(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			batch, size = append(batch, n), size+added
+			batch = append(batch, n)
+			size = size + added
 		}
 		results, err := f.c.queue.ScheduleManyTx(ctx, f.q, batch)
 		if err != nil {
@@ -153,7 +155,8 @@ func (f *fanOut) schedule(ctx context.Context) error {
 
 // notification returns a job's request, and the size of its payloads.
 func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, err error) {
-	a, via := j.to, j.via
+	a := j.to
+	via := j.via
 	n = notifyq.Notification{
 		IdempotencyKey: jobKey(f.n.Key, a.notice, a.numbered),
 		User:           a.ID,
@@ -168,14 +171,17 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 	}
 	a.numbered++
 	if !a.sendAt.IsZero() {
-		n.SendAt, n.Delay = a.sendAt.Add(via.Delay), 0
+		n.SendAt = a.sendAt.Add(via.Delay)
+		n.Delay = 0
 	}
 	if j.window > 0 { // everybody's digests are due at the same hour, and must not delay other jobs
-		n.Digest, n.Priority = chosenDigest(j.window), notifyq.PriorityLow
+		n.Digest = chosenDigest(j.window)
+		n.Priority = notifyq.PriorityLow
 	} else if via.Digest > 0 && !f.n.Sensitive {
 		n.Digest = &notifyq.Digest{Key: f.n.DigestKey, Window: via.Digest}
 	}
-	if n.Payload, err = f.payloads.of(&a.User, j.contact, n.Digest); err != nil || j.fallbacks == nil {
+	n.Payload, err = f.payloads.of(&a.User, j.contact, n.Digest)
+	if err != nil || j.fallbacks == nil {
 		return n, len(n.Payload), err
 	}
 	to := j.fallbacks[0]
@@ -232,7 +238,8 @@ func (f *fanOut) stored(j plannedJob, s *notifyq.Scheduled) (others []plannedJob
 		f.fallbackIDs, j.set.fallbacks = append(f.fallbackIDs, s.ID), append(j.set.fallbacks, s.ID.String())
 		return nil
 	}
-	j.to.reached, f.jobIDs = true, append(f.jobIDs, s.ID)
+	j.to.reached = true
+	f.jobIDs = append(f.jobIDs, s.ID)
 	if j.set != nil {
 		j.set.primaries = append(j.set.primaries, s.ID.String())
 	}

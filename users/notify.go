@@ -114,7 +114,8 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if err := cmp.Or(c.broken, c.checkNotice(&n)); err != nil {
 		return Result{}, err
 	}
-	fingerprint, secrets := n.fingerprint(), []byte(nil)
+	fingerprint := n.fingerprint()
+	secrets := []byte(nil)
 	if n.Sensitive {
 		sum := sha256.Sum256(n.appendContents(nil))
 		secrets = sum[:]
@@ -140,7 +141,8 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		c.warnOfExtra(own, &n, &f.category)
 	}
 	c.warnOfDevices(own, f)
-	if result.Warning = warnings(); result.Warning != "" {
+	result.Warning = warnings()
+	if result.Warning != "" {
 		core.WarningsOf(ctx).Add(result.Warning)
 	}
 	return result, nil
@@ -163,7 +165,8 @@ func (f *fanOut) adapt(err error) bool {
 // checkNotice validates n and applies its defaults. It does not rely on the checks of jobs, because there may be none.
 func (c *Client) checkNotice(n *Notice) error {
 	const needsTemplates = "requires templates; set TEMPLATES_DIR or Config.Templates, or give each channel's whole payload as extra"
-	n.Template, n.Priority = cmp.Or(n.Template, n.Category), cmp.Or(n.Priority, notifyq.PriorityNormal)
+	n.Template = cmp.Or(n.Template, n.Category)
+	n.Priority = cmp.Or(n.Priority, notifyq.PriorityNormal)
 	if len(n.Data) == 0 || string(n.Data) == "null" {
 		n.Data = json.RawMessage(`{}`)
 	}

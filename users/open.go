@@ -96,10 +96,12 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	}
 	a := &App{worker: s.Worker}
 	core.Of(&a.worker).KeepsRefusedMailboxes = s.KeepRefusedMailboxes
-	if a.Queue, err = notifyq.NewClient(pool, cfg); err != nil {
+	a.Queue, err = notifyq.NewClient(pool, cfg)
+	if err != nil {
 		return nil, within("Client.", err)
 	}
-	if a.Users, err = New(pool, a.Queue, s.Config); err != nil {
+	a.Users, err = New(pool, a.Queue, s.Config)
+	if err != nil {
 		return nil, within("Config.", err)
 	}
 	c := a.Users
@@ -173,11 +175,13 @@ func validatorOf(p notifyq.ProviderConfig) func(json.RawMessage) error {
 }
 
 func (a *App) configureWorker() error {
-	c, w := a.Users, &a.worker
+	c := a.Users
+	w := &a.worker
 	w.Client = a.Queue
 	w.AutoSuppress = true
 	w.Providers = maps.Clone(w.Providers)
-	w.Schema, w.Logger = cmp.Or(w.Schema, c.core.Store.Schema()), cmp.Or(w.Logger, c.core.Log)
+	w.Schema = cmp.Or(w.Schema, c.core.Store.Schema())
+	w.Logger = cmp.Or(w.Logger, c.core.Log)
 	if w.UnsubscribeURL == "" && c.cfg.URL != "" {
 		w.UnsubscribeURL = c.cfg.URL + "/unsubscribe"
 	}
@@ -355,7 +359,8 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 			}
 		}
 		var err error
-		if worker, err = notifyq.NewWorker(a.Users.pool, cfg); err != nil {
+		worker, err = notifyq.NewWorker(a.Users.pool, cfg)
+		if err != nil {
 			return err
 		}
 	}

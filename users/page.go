@@ -39,7 +39,8 @@ type view struct {
 // page changes nothing on GET, because mail filters open links.
 func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 	cr, ok := parseCredential(kindLink, strings.TrimRight(r.PathValue("link"), ".,;:!)]> ")) // links in plain text pick up punctuation
-	s, err := session{}, notifyq.ErrNotFound
+	s := session{}
+	err := notifyq.ErrNotFound
 	if ok {
 		s, err = h.authenticate(r.Context(), h.links, cr)
 	}
@@ -83,13 +84,15 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, l
 	defer s.memory.Release()
 	var body []byte
 	if r.Method == http.MethodPost {
-		if body, err = httpserver.ReadBody(w, r, maxBodyBytes, s.memory); err != nil {
+		body, err = httpserver.ReadBody(w, r, maxBodyBytes, s.memory)
+		if err != nil {
 			return err
 		}
 	}
 	var v view
 	err = s.run(r.Context(), h.links, requestTimeout, func(ctx context.Context) (err error) {
-		if v, err = s.submit(ctx, linked, pageForm(r, body), words); err != nil {
+		v, err = s.submit(ctx, linked, pageForm(r, body), words)
+		if err != nil {
 			return err
 		}
 		return s.keep(r, v.size())
@@ -130,7 +133,8 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	switch p := findPreference(list, linked); {
 	case form == nil:
 	case action == "save":
-		changes, source = formChanges(form), fromPage
+		changes = formChanges(form)
+		source = fromPage
 		timing = formTiming(form)
 	case p == nil:
 		return view{}, invalid("action", "must be save")
@@ -141,19 +145,23 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	}
 	_, mistake := cmp.Or(timing.QuietHours, &QuietHours{}).parse()
 	if mistake == nil && (len(changes) > 0 || !timing.isEmpty()) {
-		if list, err = s.save(ctx, source, linked, changes, timing); err != nil {
+		list, err = s.save(ctx, source, linked, changes, timing)
+		if err != nil {
 			return view{}, err
 		}
 	}
 	v := headline(words, findPreference(list, linked), action)
 	if mistake != nil {
-		v, status = view{Title: words.Text("page.unsaved.title"), Text: words.Text("quiet.invalid")}, http.StatusBadRequest
+		v = view{Title: words.Text("page.unsaved.title"), Text: words.Text("quiet.invalid")}
+		status = http.StatusBadRequest
 	} else if action == "save" {
 		v = savedHeadline(words, list, changes)
 	}
 	offered, err := s.c.timing(ctx, s.id)
-	v.status, v.Groups = status, viewGroups(words, list, &offered)
-	v.Columns, v.Timing = arrange(v.Groups), timingView(words, list, &offered)
+	v.status = status
+	v.Groups = viewGroups(words, list, &offered)
+	v.Columns = arrange(v.Groups)
+	v.Timing = timingView(words, list, &offered)
 	return v, err
 }
 

@@ -158,7 +158,8 @@ func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Chann
 // dropUnserved ignores the contacts for which a plain notice has no payload. If it has none for any job, or has misspelled the
 // channel, the notice is refused later instead.
 func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
-	spellings, serves := map[string]bool{}, false
+	spellings := map[string]bool{}
+	serves := false
 	for channel := range p.notice.Extra {
 		spellings[templateaccess.Stem(string(channel))], serves = true, serves || channel != Inbox && category.via(channel) != nil
 	}
@@ -181,7 +182,8 @@ func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape,
 	if s, ok := p.shapes[key]; ok {
 		return s, nil
 	}
-	if s.extra = p.extra(channel); p.set == nil && s.extra == nil {
+	s.extra = p.extra(channel)
+	if p.set == nil && s.extra == nil {
 		return s, invalid(fmt.Sprintf("Extra[%s]", channel), "is required, because the category has this channel and there are no templates")
 	}
 	if p.set != nil {
@@ -230,10 +232,12 @@ func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedPa
 		// As one string, the variables are shared even if each of them is short. Its escapes count towards the payload's limit.
 		room := maxDataBytes + p.limit(channel) - notifyq.MaxPayloadBytes - len(s.extra)
 		if text := quote(string(parts.variables)); len(text) >= minSharedBytes && len(text) <= room {
-			parts.member, parts.variables = "dataJSON", text
+			parts.member = "dataJSON"
+			parts.variables = text
 		}
 		left := maxShared
-		if parts.variables, err = p.shared(parts.variables, &left); err == nil {
+		parts.variables, err = p.shared(parts.variables, &left)
+		if err == nil {
 			parts.extra, err = p.shared(s.extra, &left)
 		}
 	}
@@ -346,7 +350,8 @@ func (p *payloads) unshared(extra []byte, u *User) []byte {
 		extra = []byte(`{}`)
 	}
 	if p.lastTemplate == nil || p.lastLocale != u.Locale {
-		p.lastTemplate, p.lastLocale = p.template(u, "data", p.notice.Data), u.Locale
+		p.lastTemplate = p.template(u, "data", p.notice.Data)
+		p.lastLocale = u.Locale
 	}
 	return p.payload(shape{extra: extra, template: p.lastTemplate}, u)
 }
@@ -392,7 +397,8 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 	if err == nil || !p.lenient || !slices.Contains(templateaccess.Files(p.set)[p.notice.Template], "inbox") {
 		return item, templateRefusal(err)
 	}
-	if item, _ = try(true); item != nil {
+	item, _ = try(true)
+	if item != nil {
 		p.warn(Inbox, "the default language was used: "+ruleOf(err))
 	} else {
 		p.warn(Inbox, "a user got no item: "+ruleOf(err))
@@ -456,7 +462,8 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 	case '{':
 		out = []byte(`{}`)
 		for name, member := range strictjson.Members(value) {
-			if member, err = p.shared(member, left); err != nil {
+			member, err = p.shared(member, left)
+			if err != nil {
 				return nil, err
 			}
 			out = strictjson.AppendMember(out, name, member)
@@ -465,7 +472,8 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 	case '[':
 		var elements [][]byte
 		for _, element := range strictjson.Elements(value) {
-			if element, err = p.shared(element, left); err != nil {
+			element, err = p.shared(element, left)
+			if err != nil {
 				return nil, err
 			}
 			elements = append(elements, element)

@@ -225,11 +225,13 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 		&r.ref, &r.tenant, &r.address, &r.category, (*string)(&r.channel), &r.enabled, &at, &r.source, &sourceAt, &r.reset, &offAt, &offSource,
 	}
 	err := c.query(ctx, q, choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
-		r.at, r.sourceAt = at.Time, sourceAt.Time
+		r.at = at.Time
+		r.sourceAt = sourceAt.Time
 		if r.address == "" {
 			all[r.ref] = append(all[r.ref], r.choice)
 		} else {
-			past, addresses = append(past, r), append(addresses, r.address)
+			past = append(past, r)
+			addresses = append(addresses, r.address)
 		}
 		if offAt.Valid {
 			all[r.ref] = all[r.ref].withCategoryOff(r.category, offSource, offAt.Time)
@@ -280,7 +282,8 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 	var addresses []string
 	targets := []any{(*string)(&k.channel), &k.canonical, &k.address, &k.device, &k.past}
 	err = c.query(ctx, q, suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
-		all, addresses = append(all, k), append(addresses, k.canonical)
+		all = append(all, k)
+		addresses = append(addresses, k.canonical)
 		return nil
 	})
 	if err != nil {
@@ -327,7 +330,8 @@ func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
 			if !suppression.Blocks(&e, &job, p.Essential) {
 				continue
 			}
-			reachable, result.Enabled = false, result.Enabled && e.Reason != store.SuppressUnsubscribe
+			reachable = false
+			result.Enabled = result.Enabled && e.Reason != store.SuppressUnsubscribe
 			result.ChannelOff = result.ChannelOff || c.removedByOptIn(&e, "")
 			if !c.removedByOptIn(&e, p.Category) {
 				result.Blocked = notifyq.SuppressionReason(e.Reason)
@@ -352,9 +356,11 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 	if err != nil {
 		return nil, err
 	}
-	list, names := []Preference{}, slices.Sorted(maps.Keys(categories))
+	list := []Preference{}
+	names := slices.Sorted(maps.Keys(categories))
 	for _, name := range names {
-		title, description := cmp.Or(categories[name].Title, name), categories[name].Description
+		title := cmp.Or(categories[name].Title, name)
+		description := categories[name].Description
 		for _, v := range categories[name].Via {
 			list = append(list, Preference{
 				Category:    name,

@@ -41,11 +41,15 @@ type inboxReads struct {
 
 func newInboxReads(c *Client) *inboxReads {
 	r := &inboxReads{}
-	r.obsolete.Run, r.obsolete.Name = c.findObsolete, "check for read items"
-	r.obsolete.Logger, r.obsolete.Unshared = c.core.Log, c.core.Hooked
+	r.obsolete.Run = c.findObsolete
+	r.obsolete.Name = "check for read items"
+	r.obsolete.Logger = c.core.Log
+	r.obsolete.Unshared = c.core.Hooked
 	r.obsolete.Size = func(jobs []userJob) int { return len(jobs) << 12 } // about 2,000 jobs for a statement
-	r.unread.Run, r.unread.Name = c.countUnread, "count unread items"
-	r.unread.Logger, r.unread.Unshared = c.core.Log, c.core.Hooked
+	r.unread.Run = c.countUnread
+	r.unread.Name = "count unread items"
+	r.unread.Logger = c.core.Log
+	r.unread.Unshared = c.core.Hooked
 	r.unread.Alone = c.countUnreadAlone
 	return r
 }
@@ -162,7 +166,8 @@ func (c *Client) findObsolete(ctx context.Context, calls []*obsoleteCall) (separ
 		})
 	}
 	for _, call := range calls {
-		call.Result, call.Err = found, err
+		call.Result = found
+		call.Err = err
 	}
 	return nil
 }

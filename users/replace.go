@@ -31,14 +31,16 @@ returning true`
 
 // addVersion sets f.replaces and f.outdated. The group stays locked until the transaction ends.
 func (f *fanOut) addVersion(ctx context.Context) error {
-	c, n := f.c, f.n
+	c := f.c
+	n := f.n
 	if !n.Replace || len(f.fresh) == 0 && len(f.known) > 0 {
 		return nil
 	}
 	if err := c.core.Store.LockGroup(ctx, f.q, f.group()); err != nil {
 		return err
 	}
-	group, key := sha256.Sum256([]byte(n.Group)), sha256.Sum256([]byte(n.Key))
+	group := sha256.Sum256([]byte(n.Group))
+	key := sha256.Sum256([]byte(n.Key))
 	version := []any{c.tenant, uuid.UUID(group[:16]).String(), hex.EncodeToString(key[:16])}
 	var newest time.Time
 	err := c.query(ctx, f.q, newestVersionSQL, version, []any{&f.outdated, &newest}, nil)

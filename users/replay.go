@@ -74,7 +74,8 @@ returning true`
 
 // ReplayPreference implements core.Restorer.
 func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
-	c, at := d.ForTenant(e.Tenant), e.At.Format(time.RFC3339Nano)
+	c := d.ForTenant(e.Tenant)
+	at := e.At.Format(time.RFC3339Nano)
 	if e.Type == journal.TimingChanged {
 		return c.replayTiming(ctx, id, e)
 	}

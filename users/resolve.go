@@ -245,7 +245,8 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 		}
 		var chosen map[uuid.UUID]choices
 		if len(refs) > 0 {
-			if chosen, err = c.loadChoices(ctx, q, slices.Collect(maps.Keys(refs))...); err != nil {
+			chosen, err = c.loadChoices(ctx, q, slices.Collect(maps.Keys(refs))...)
+			if err != nil {
 				return err
 			}
 		}
@@ -280,7 +281,8 @@ func (c *Client) applyQuietHours(ctx context.Context, q store.Querier, targets [
 // readResolutions also returns the targets' categories. Those in the cache would let a job pass in a new opt-in category.
 func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
 	var rows columns
-	sql, asked := resolveUsersSQL, map[string]bool{"": true}
+	sql := resolveUsersSQL
+	asked := map[string]bool{"": true}
 	for _, t := range targets {
 		declared := ""
 		if !t.Essential && !asked[t.Category] {
@@ -290,7 +292,8 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 		}
 		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), h.c.core.Canonical(string(t.Channel), t.Recipient), declared)
 	}
-	found, categories := make([]resolution, len(targets)), map[string]Category{}
+	found := make([]resolution, len(targets))
+	categories := map[string]Category{}
 	var n int
 	var r resolution
 	var ref pgtype.UUID

@@ -109,7 +109,8 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 		}
 		var id, at string
 		if item.resumedAt.Valid {
-			id, at = noticeID(item.resumedAt.Time.Add(resumed[item.ref])).String(), item.resumedAt.Time.UTC().Format(time.RFC3339Nano)
+			id = noticeID(item.resumedAt.Time.Add(resumed[item.ref])).String()
+			at = item.resumedAt.Time.UTC().Format(time.RFC3339Nano)
 			resumed[item.ref] += time.Microsecond
 		}
 		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(f.allows(&addressee{ref: item.ref}, Inbox)), id, at)
@@ -173,7 +174,8 @@ func (f *fanOut) planItem(a *addressee, via *Via) (_ skip, err error) {
 		a.dueAt = latest(a.dueAt, a.sendAt)
 	}
 	a.item, err = f.payloads.item(&a.User)
-	if a.reached = a.item != nil; !a.reached {
+	a.reached = a.item != nil
+	if !a.reached {
 		return skipNoContent, err
 	}
 	return notSkipped, err

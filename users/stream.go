@@ -98,10 +98,12 @@ func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, er
 func (h *hub) leave(ref uuid.UUID, l *listener) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.users[ref] = slices.DeleteFunc(h.users[ref], func(other *listener) bool { return other == l }); len(h.users[ref]) == 0 {
+	h.users[ref] = slices.DeleteFunc(h.users[ref], func(other *listener) bool { return other == l })
+	if len(h.users[ref]) == 0 {
 		delete(h.users, ref)
 	}
-	if h.open--; h.open == 0 {
+	h.open--
+	if h.open == 0 {
 		h.stop()
 		h.stop = nil
 	}
@@ -235,7 +237,8 @@ func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID
 	err := c.read(ctx, "poll inboxes", func(q store.Querier) error {
 		due, err := c.readSummaries(ctx, q, refs, found)
 		if err == nil && len(due) > 0 {
-			if err = c.showDue(ctx, q, due...); err == nil {
+			err = c.showDue(ctx, q, due...)
+			if err == nil {
 				_, err = c.readSummaries(ctx, q, due, found)
 			}
 		}
@@ -251,7 +254,8 @@ func (c *Client) readSummaries(ctx context.Context, q store.Querier, refs []uuid
 	var hasDue bool
 	targets := []any{&ref, &s.Unread, &s.Unseen, &s.checksum, &s.NewestID, &hasDue}
 	err = c.query(ctx, q, summariesSQL, []any{uuid.UUIDs(refs).Strings(), maxCount}, targets, func() error {
-		s.Unread, s.exists = min(s.Unread, maxCount), true
+		s.Unread = min(s.Unread, maxCount)
+		s.exists = true
 		if hasDue {
 			due = append(due, ref)
 		}
@@ -288,7 +292,8 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) erro
 		return err
 	}
 	shutdown := streams.shutdown(r)
-	heartbeat, expired := time.NewTicker(streams.heartbeatEvery), time.After(time.Until(s.expiry))
+	heartbeat := time.NewTicker(streams.heartbeatEvery)
+	expired := time.After(time.Until(s.expiry))
 	defer heartbeat.Stop()
 	for err = send(":\n\n"); err == nil; {
 		select {

@@ -65,7 +65,8 @@ type QuietHours struct {
 
 func (q QuietHours) parse() (presend.QuietHours, error) {
 	const rule = `must be a time such as "22:00", unless both times are empty`
-	from, until := policy.MinuteOfDay(q.From), policy.MinuteOfDay(q.Until)
+	from := policy.MinuteOfDay(q.From)
+	until := policy.MinuteOfDay(q.Until)
 	switch {
 	case q == QuietHours{}:
 		return presend.QuietHours{}, nil
@@ -336,7 +337,8 @@ func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, re
 	for _, ch := range changes {
 		var from, until string
 		if ch.quiet != (presend.QuietHours{}) {
-			from, until = strconv.Itoa(ch.quiet.From), strconv.Itoa(ch.quiet.Until)
+			from = strconv.Itoa(ch.quiet.From)
+			until = strconv.Itoa(ch.quiet.Until)
 		}
 		rows.add(ch.category, string(ch.channel), string(ch.frequency), from, until)
 	}
@@ -421,10 +423,12 @@ func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id stri
 	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
 		for _, ch := range changes {
 			e := c.restoreEvent(k, journal.TimingChanged, id, ref.String())
-			e.Category, e.Channel = ch.category, string(ch.channel)
+			e.Category = ch.category
+			e.Channel = string(ch.channel)
 			e.Frequency = string(ch.frequency)
 			quiet := quietHoursOf(ch.quiet)
-			e.QuietFrom, e.QuietUntil = quiet.From, quiet.Until
+			e.QuietFrom = quiet.From
+			e.QuietUntil = quiet.Until
 			events = append(events, e)
 		}
 		return events
@@ -433,7 +437,8 @@ func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id stri
 
 func (c *Client) replayTiming(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
 	change := timingChange{subject: subject{e.Category, notifyq.Channel(e.Channel)}, frequency: Frequency(e.Frequency)}
-	if change.quiet, err = (QuietHours{e.QuietFrom, e.QuietUntil}).parse(); err != nil {
+	change.quiet, err = (QuietHours{e.QuietFrom, e.QuietUntil}).parse()
+	if err != nil {
 		return false, err
 	}
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {

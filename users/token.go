@@ -152,7 +152,8 @@ func (c *Client) verify(ctx context.Context, cr credential) (u signer, err error
 // lifetime is from one second to 24 hours, and 0 means one hour. Erasing the user revokes it. An unknown user causes
 // [notifyq.ErrNotFound].
 func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (token string, err error) {
-	if lifetime = cmp.Or(lifetime, time.Hour); lifetime < time.Second || lifetime > day {
+	lifetime = cmp.Or(lifetime, time.Hour)
+	if lifetime < time.Second || lifetime > day {
 		return "", invalid("Lifetime", "must be from one second to 24 hours")
 	}
 	err = c.readUser(ctx, "create token", id, func(_ store.Querier, u signer) error {

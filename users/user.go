@@ -136,7 +136,8 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 	if len(refusals) == 1 {
 		return refusals[0]
 	}
-	if rows = slices.DeleteFunc(rows, func(r *userRow) bool { return r.unchanged }); refusals != nil || len(rows) == 0 {
+	rows = slices.DeleteFunc(rows, func(r *userRow) bool { return r.unchanged })
+	if refusals != nil || len(rows) == 0 {
 		return errors.Join(refusals...)
 	}
 	slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) }) // the order of the locks
@@ -198,13 +199,16 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 		if len(users) > 1 {
 			r.field = fmt.Sprintf("Users[%d].", i)
 		}
-		if r.addresses, r.err = c.checkUser(r.field, r.User); r.err == nil && seen[r.ID] {
+		r.addresses, r.err = c.checkUser(r.field, r.User)
+		if r.err == nil && seen[r.ID] {
 			r.err = invalid(r.field+"ID", "must not occur twice")
 		}
-		if imported += len(r.Preferences); imported > maxImported {
+		imported += len(r.Preferences)
+		if imported > maxImported {
 			return nil, invalid(r.field+"Preferences", fmt.Sprintf("must not bring the call to more than %d preferences", maxImported))
 		}
-		rows[i], seen[r.ID] = r, true
+		rows[i] = r
+		seen[r.ID] = true
 	}
 	return rows, nil
 }
@@ -221,7 +225,8 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	rows = slices.DeleteFunc(slices.Clone(rows), func(r *userRow) bool { return r.err != nil })
 	var declared []Preference
 	imports := slices.ContainsFunc(rows, func(r *userRow) bool { return len(r.Preferences) > 0 })
-	if err = c.core.Store.CheckNotPurging(ctx, q, c.tenant); err == nil && imports {
+	err = c.core.Store.CheckNotPurging(ctx, q, c.tenant)
+	if err == nil && imports {
 		declared, err = c.defaultPreferences(ctx, q, subject{})
 	}
 	if err != nil || len(rows) == 0 {
@@ -280,7 +285,8 @@ returning 1`
 
 func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow) error {
 	var users, choices columns
-	newRefs, stored := make(map[string]bool, len(rows)), make(map[string]string, len(rows))
+	newRefs := make(map[string]bool, len(rows))
+	stored := make(map[string]string, len(rows))
 	for _, r := range rows {
 		ref := uuid.NewString()
 		users.add(r.ID, r.Name, r.Locale, r.TimeZone, ref, newSecret())
@@ -292,16 +298,20 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 		stored[id], created = ref, created || newRefs[ref] // an existing user keeps its ref
 		return nil
 	})
-	refs, addresses := make([]string, len(rows)), make([][]contact, len(rows))
+	refs := make([]string, len(rows))
+	addresses := make([][]contact, len(rows))
 	for i, r := range rows {
-		if refs[i], addresses[i] = stored[r.ID], r.addresses; err != nil || refs[i] == "" {
+		refs[i] = stored[r.ID]
+		addresses[i] = r.addresses
+		if err != nil || refs[i] == "" {
 			return cmp.Or(err, r.beingErased())
 		}
 		for _, p := range r.choices {
 			choices.add(refs[i], strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
 		}
 	}
-	if err = c.setAddresses(ctx, q, refs, addresses, newRefs); err == nil {
+	err = c.setAddresses(ctx, q, refs, addresses, newRefs)
+	if err == nil {
 		err = c.writeImportEvents(ctx, q, rows, refs)
 	}
 	if err == nil && choices != nil {
@@ -401,7 +411,8 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 		changed, err = added[2], c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...)
 	}
 	if err == nil && removed != nil {
-		changed, err = slices.Concat(changed, removed[3]), c.exec(ctx, q, removeAddressesSQL, removed.args()...)
+		changed = slices.Concat(changed, removed[3])
+		err = c.exec(ctx, q, removeAddressesSQL, removed.args()...)
 	}
 	if err == nil && changed != nil {
 		err = c.core.Store.KeepOptOuts(ctx, q, changed, c.tenant)

@@ -77,9 +77,11 @@ func timingView(words locale.Page, list []Preference, t *offeredTiming) *viewTim
 	v.Title = words.Text("quiet.title")
 	v.Text = words.Text("quiet.text", "names", strings.Join(names, ", "))
 	v.Switch = words.Text("quiet.switch")
-	v.FromLabel, v.UntilLabel = words.Text("quiet.from"), words.Text("quiet.until")
+	v.FromLabel = words.Text("quiet.from")
+	v.UntilLabel = words.Text("quiet.until")
 	v.Invalid = words.Text("quiet.invalid")
-	v.On, v.QuietHours = *t.QuietHours != QuietHours{}, cmp.Or(*t.QuietHours, suggestedQuietHours)
+	v.On = *t.QuietHours != QuietHours{}
+	v.QuietHours = cmp.Or(*t.QuietHours, suggestedQuietHours)
 	return v
 }
 
@@ -157,7 +159,8 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (gr
 		box.Frequency = frequencyView(words, timing, p.subject())
 		switch {
 		case p.Blocked != "":
-			box.Note, box.Blocked = blockedNote(words, p.Blocked), true
+			box.Note = blockedNote(words, p.Blocked)
+			box.Blocked = true
 		case p.Essential:
 			box.Note = words.Text("note.required")
 		case p.ChannelOff && !p.Enabled:

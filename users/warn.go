@@ -38,7 +38,8 @@ func (l *loggedWarnings) admit(text string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Since(l.since) > logWarningsEvery {
-		l.texts, l.since = nil, time.Now()
+		l.texts = nil
+		l.since = time.Now()
 	}
 	if len(l.texts) == maxLoggedWarnings || slices.Contains(l.texts, text) {
 		return false
@@ -103,7 +104,8 @@ func (c *Client) warnOfChannels(ctx context.Context, action, field string, chann
 	known := slices.Concat(standardChannels, c.channels)
 	isKnown := func(channel notifyq.Channel) bool { return channel == "" || len(covered(channel, known)) > 0 }
 	slices.Sort(channels)
-	if channels = slices.DeleteFunc(slices.Compact(channels), isKnown); len(channels) == 0 {
+	channels = slices.DeleteFunc(slices.Compact(channels), isKnown)
+	if len(channels) == 0 {
 		return
 	}
 	if !c.joined() { // a second connection could wait for the caller's

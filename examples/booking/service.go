@@ -78,7 +78,8 @@ func (s studio) sendNewsletter(ctx context.Context, issue string, payload json.R
 	}
 	for batch := range slices.Chunk(mails, notifyq.MaxBatch) {
 		scheduled, batchErr := s.queue.ScheduleMany(ctx, batch)
-		all, err = append(all, scheduled...), errors.Join(err, batchErr)
+		all = append(all, scheduled...)
+		err = errors.Join(err, batchErr)
 	}
 	return all, err
 }

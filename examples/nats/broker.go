@@ -28,7 +28,8 @@ func startBroker(ctx context.Context) (_ *broker, err error) {
 			b.stop()
 		}
 	}()
-	if b.folder, err = os.MkdirTemp("", "notifyq-nats-"); err != nil {
+	b.folder, err = os.MkdirTemp("", "notifyq-nats-")
+	if err != nil {
 		return nil, err
 	}
 	b.server, err = server.NewServer(&server.Options{
@@ -46,7 +47,8 @@ func startBroker(ctx context.Context) (_ *broker, err error) {
 	if !b.server.ReadyForConnections(10 * time.Second) {
 		return nil, errors.New("the NATS server did not start")
 	}
-	if b.conn, err = natsgo.Connect(b.url()); err != nil {
+	b.conn, err = natsgo.Connect(b.url())
+	if err != nil {
 		return nil, err
 	}
 	js, err := jetstream.New(b.conn)

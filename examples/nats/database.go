@@ -34,7 +34,8 @@ func openDatabase(ctx context.Context) (_ *database, err error) {
 			err = errors.Join(err, db.close())
 		}
 	}()
-	if db.pool, err = pgxpool.New(ctx, server.URL()); err != nil {
+	db.pool, err = pgxpool.New(ctx, server.URL())
+	if err != nil {
 		return nil, err
 	}
 	if _, err = migrate.Up(ctx, db.pool, migrate.Options{Schema: db.schema}); err != nil {

@@ -58,7 +58,8 @@ func (s *shop) placeOrder(ctx context.Context, id int, m mail, then error) error
 		if _, err = tx.Exec(ctx, "insert into "+s.db.shop+".orders (id, customer) values ($1, $2)", id, m.to); err != nil {
 			return err
 		}
-		if scheduled, err = s.client.ScheduleTx(ctx, tx, m.notification()); err != nil {
+		scheduled, err = s.client.ScheduleTx(ctx, tx, m.notification())
+		if err != nil {
 			return err
 		}
 		return then

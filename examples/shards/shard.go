@@ -33,7 +33,8 @@ type shard struct {
 }
 
 func (s *shard) start(ctx context.Context) (err error) {
-	if s.server, err = devdb.Start(ctx, devdb.Config{}); err != nil {
+	s.server, err = devdb.Start(ctx, devdb.Config{})
+	if err != nil {
 		return err
 	}
 	cfg, err := pgxpool.ParseConfig(s.server.URL())
@@ -41,14 +42,16 @@ func (s *shard) start(ctx context.Context) (err error) {
 		return err
 	}
 	notifyq.TendPool(cfg)
-	if s.pool, err = pgxpool.NewWithConfig(ctx, cfg); err != nil {
+	s.pool, err = pgxpool.NewWithConfig(ctx, cfg)
+	if err != nil {
 		return err
 	}
 	if _, err := migrate.Up(ctx, s.pool, migrate.Options{}); err != nil {
 		return err
 	}
 	quiet := slog.New(slog.DiscardHandler) // connection errors are expected here
-	if s.client, err = notifyq.NewClient(s.pool, notifyq.ClientConfig{Logger: quiet}); err != nil {
+	s.client, err = notifyq.NewClient(s.pool, notifyq.ClientConfig{Logger: quiet})
+	if err != nil {
 		return err
 	}
 	worker, err := notifyq.NewWorker(s.pool, notifyq.WorkerConfig{

@@ -102,9 +102,11 @@ func sample(n int) account {
 		Name:  fmt.Sprint("Watcher ", n),
 		Email: fmt.Sprintf("watcher%d@example.com", n),
 	}
-	a.Slack, a.Zone = fmt.Sprintf("U%08d", n), []string{"America/New_York", "Europe/Berlin", "Asia/Tokyo"}[n%3]
+	a.Slack = fmt.Sprintf("U%08d", n)
+	a.Zone = []string{"America/New_York", "Europe/Berlin", "Asia/Tokyo"}[n%3]
 	if a.ID == signedIn {
-		a.Name, a.Email = "Ann", "ann@example.com"
+		a.Name = "Ann"
+		a.Email = "ann@example.com"
 	}
 	return a
 }
@@ -146,7 +148,8 @@ const allWatchers = `array(select id from accounts)`
 
 func (t *tracker) openIssue(ctx context.Context, title string) error {
 	return pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
-		i, watchers := issue{Title: title}, []string{}
+		i := issue{Title: title}
+		watchers := []string{}
 		row := tx.QueryRow(ctx, `insert into issues (title) values ($1) returning id, `+allWatchers, title)
 		if err := row.Scan(&i.ID, &watchers); err != nil {
 			return err

@@ -30,7 +30,8 @@ func (t *tracker) routes() http.Handler {
 	}, "text"))
 	app.Handle("POST /account", form("account", func(r *http.Request) error {
 		a := sample(1)
-		a.Email, a.Zone = r.PostFormValue("email"), r.PostFormValue("zone")
+		a.Email = r.PostFormValue("email")
+		a.Zone = r.PostFormValue("zone")
 		return t.saveAccount(r.Context(), a)
 	}, "email", "zone"))
 	app.Handle("POST /account/invoice", form("invoice", func(r *http.Request) error {
@@ -60,12 +61,14 @@ func (t *tracker) home(w http.ResponseWriter, r *http.Request) (err error) {
 		Issues  []listed
 	}{Done: r.FormValue("done")}
 	rows, _ := t.pool.Query(r.Context(), `select * from accounts where id = $1`, signedIn)
-	if view.Account, err = pgx.CollectOneRow(rows, pgx.RowToStructByPos[account]); err != nil && !errors.Is(err, pgx.ErrNoRows) {
+	view.Account, err = pgx.CollectOneRow(rows, pgx.RowToStructByPos[account])
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return err
 	}
 	rows, _ = t.pool.Query(r.Context(), `
 		select id, title, array(select text from comments c where c.issue = i.id order by c.id) from issues i order by id desc limit 100`)
-	if view.Issues, err = pgx.CollectRows(rows, pgx.RowToStructByPos[listed]); err != nil {
+	view.Issues, err = pgx.CollectRows(rows, pgx.RowToStructByPos[listed])
+	if err != nil {
 		return err
 	}
 	return page.Execute(w, view)

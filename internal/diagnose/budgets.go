@@ -48,7 +48,8 @@ func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) (all []bud
 				held = append(held, name)
 			}
 		}
-		if a.spender, a.waiting, err = r.Store.BudgetSources(ctx, r.Pool, a.Name, held); err != nil {
+		a.spender, a.waiting, err = r.Store.BudgetSources(ctx, r.Pool, a.Name, held)
+		if err != nil {
 			return nil, err
 		}
 		all = append(all, a)
@@ -138,7 +139,8 @@ func sourceText(s store.JobSource) string {
 
 // describeBudget has no figures, because they would show a tenant how much the others send.
 func describeBudget(s *jobState) Cause {
-	p, channel := s.budget.Quota, s.budget.QuotaChannel
+	p := s.budget.Quota
+	channel := s.budget.QuotaChannel
 	text := "The " + channel + " channel has used its daily budget"
 	if p.Sent+p.Reserved < p.Limit && !s.ForTenant {
 		text += ", except for the reserve for HIGH jobs"

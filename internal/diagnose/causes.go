@@ -147,14 +147,17 @@ func causesForTenant(causes []Cause) (visible []Cause) {
 		case operatorOnly:
 			continue
 		case withoutAdvice:
-			c.Advice, c.JobID = contactOperator, uuid.Nil
+			c.Advice = contactOperator
+			c.JobID = uuid.Nil
 		case operatorsEvent:
-			c.Advice, c.JobID = askForEvent, uuid.Nil
+			c.Advice = askForEvent
+			c.JobID = uuid.Nil
 		case withAdvice:
 			c.JobID = uuid.Nil
 		case withRelatedJob:
 		}
-		c.By, c.Reason = "", ""
+		c.By = ""
+		c.Reason = ""
 		visible = append(visible, c)
 	}
 	return visible
@@ -283,7 +286,8 @@ func describeNoWorker(s *jobState) Cause {
 }
 
 func describeTenantRate(s *jobState) Cause {
-	until, waits := s.delay.RateUntil, "The job waits until about"
+	until := s.delay.RateUntil
+	waits := "The job waits until about"
 	if s.turn.capped {
 		waits = fmt.Sprintf("More than %d jobs are ahead of this one, so it waits at least until", store.AheadCap)
 	}
@@ -306,8 +310,10 @@ func describeTenantQuota(s *jobState) Cause {
 	if s.waitsForCopies() {
 		return describeCopies(s)
 	}
-	p, channel := s.delay.Quota, cmp.Or(s.delay.QuotaChannel, s.Job.Channel)
-	text, usable := fmt.Sprintf("The tenant has used its %s %s quota of %d", p.Name, channel, p.Limit), p.Limit
+	p := s.delay.Quota
+	channel := cmp.Or(s.delay.QuotaChannel, s.Job.Channel)
+	text := fmt.Sprintf("The tenant has used its %s %s quota of %d", p.Name, channel, p.Limit)
+	usable := p.Limit
 	do := "To send the job sooner, raise the tenant's quota."
 	if s.Job.Priority != priorityHigh {
 		usable -= p.HighOnly
@@ -527,7 +533,8 @@ func describeFailed(s *jobState) Cause {
 
 func describeDeadLettered(s *jobState) Cause {
 	job := &s.Job
-	text, do := "The job was dead-lettered at "+formatTime(job.FinishedAt), "To retry the job, redrive it."
+	text := "The job was dead-lettered at " + formatTime(job.FinishedAt)
+	do := "To retry the job, redrive it."
 	if job.RedriveCount > 0 {
 		do = "Fix the cause before you redrive it again."
 	}
@@ -644,12 +651,15 @@ func describeEventWaiting(s *jobState) Cause {
 	switch later := e.NextAttemptAt.After(s.Now); {
 	case later && e.DeferredFor != "": // relays resume it long before NextAttemptAt
 		c.Text = "The job's event is pending because its webhook endpoint is failing or has a backlog. It will be published when the endpoint has capacity."
-		c.Do, c.By = "Check the webhook endpoint.", e.DeferredFor
+		c.Do = "Check the webhook endpoint."
+		c.By = e.DeferredFor
 	case later && e.Failures > 0:
 		c.Text = "The job's event is still pending after " + count(int(e.Failures), "failure") + ". The next attempt is at " + formatTime(e.NextAttemptAt) + "."
-		c.Do, c.Until = "Check the webhook endpoint or message broker.", e.NextAttemptAt
+		c.Do = "Check the webhook endpoint or message broker."
+		c.Until = e.NextAttemptAt
 	default:
-		c.Text, c.Do = "The job's event is pending and has not been published yet.", "If it stays pending, check that a relay is running."
+		c.Text = "The job's event is pending and has not been published yet."
+		c.Do = "If it stays pending, check that a relay is running."
 	}
 	return c
 }
@@ -670,7 +680,8 @@ func describeEventParked(s *jobState) Cause {
 
 func describeReceiverDisabled(s *jobState) Cause {
 	c := eventCause(s.Event)
-	c.Text, c.Advice = "The job's event is parked because its webhook endpoint is disabled.", enableEndpoint(s.Event.Endpoint)
+	c.Text = "The job's event is parked because its webhook endpoint is disabled."
+	c.Advice = enableEndpoint(s.Event.Endpoint)
 	return c
 }
 

@@ -83,7 +83,8 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 	for i, name := range names {
 		c := store.ChannelRow{Name: name, PausedAt: rows[i].PausedAt, PausedWith: rows[i].PausedWith}
 		for _, f := range own[name] {
-			c.Due, c.Lag = min(c.Due+f.Due, store.AheadCap+1), max(c.Lag, f.Lag)
+			c.Due = min(c.Due+f.Due, store.AheadCap+1)
+			c.Lag = max(c.Lag, f.Lag)
 		}
 		if len(own[name]) > 0 {
 			channels = append(channels, Channel{ChannelRow: c, ReadyLag: ReadyLag(own[name], held[name], c.Lag)})

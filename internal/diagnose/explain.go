@@ -79,12 +79,14 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 		return nil
 	}
 	if waitCode(job.WaitsFor) == CauseCategoryLimit && store.IsWaitlistEnd(job.NextAttemptAt) {
-		if s.waitlistOpening, err = r.Store.WaitlistOpening(ctx, r.Pool, job.ID); err != nil {
+		s.waitlistOpening, err = r.Store.WaitlistOpening(ctx, r.Pool, job.ID)
+		if err != nil {
 			return err
 		}
 	}
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
-	if s.Holds, err = r.Store.HoldsOn(ctx, r.Pool, job.Channel, scopes); err != nil {
+	s.Holds, err = r.Store.HoldsOn(ctx, r.Pool, job.Channel, scopes)
+	if err != nil {
 		return err
 	}
 	if slices.ContainsFunc(s.Holds, onSharedProvider) {
@@ -94,7 +96,8 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 		return err
 	}
 	if s.due() && !s.ForTenant {
-		if s.hung, err = r.hungJobs(ctx, job.Channel); err != nil {
+		s.hung, err = r.hungJobs(ctx, job.Channel)
+		if err != nil {
 			return err
 		}
 	}
@@ -130,12 +133,14 @@ func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
 	}
 	s.limits = cmp.Or(own[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(own[store.DefaultLimits])
 	if tenant.Metered(&s.limits, job.Channel) && s.due() {
-		if s.turn, err = r.turnOf(ctx, s); err != nil {
+		s.turn, err = r.turnOf(ctx, s)
+		if err != nil {
 			return err
 		}
 	}
 	if s.limits.Paused() {
-		if s.purge, err = r.Store.Purge(ctx, r.Pool, job.Tenant); err != nil {
+		s.purge, err = r.Store.Purge(ctx, r.Pool, job.Tenant)
+		if err != nil {
 			return err
 		}
 	}
@@ -151,9 +156,11 @@ type turn struct {
 }
 
 func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {
-	job, at := &s.Job, s.Situation
+	job := &s.Job
+	at := s.Situation
 	if !s.ForTenant { // Ahead includes other tenants' jobs
-		if at, _, err = r.Store.Situation(ctx, r.Pool, job.ID, &job.Tenant); err != nil {
+		at, _, err = r.Store.Situation(ctx, r.Pool, job.ID, &job.Tenant)
+		if err != nil {
 			return t, err
 		}
 	}
@@ -161,7 +168,8 @@ func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, append(others, job.Channel), &job.Tenant)
 	t = turn{at.Ahead, at.Ahead, at.Ahead > store.AheadCap}
 	for _, f := range partitions {
-		sameChannel, ahead := f.Channel == job.Channel, f.Due
+		sameChannel := f.Channel == job.Channel
+		ahead := f.Due
 		switch {
 		case f.Priority < job.Priority:
 			continue
@@ -170,7 +178,8 @@ func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {
 		case f.Priority == job.Priority: // partitions take turns
 			ahead = min(ahead, at.Ahead)
 		}
-		t.inTenant, t.capped = t.inTenant+ahead, t.capped || ahead > store.AheadCap
+		t.inTenant = t.inTenant + ahead
+		t.capped = t.capped || ahead > store.AheadCap
 		if sameChannel {
 			t.inChannel += ahead
 		}
@@ -300,7 +309,8 @@ func waitCode(waitsFor string) CauseCode {
 
 // withGroup puts a cancellation or a group's pause before the other causes of an unfinished job.
 func (s *jobState) withGroup(causes []Cause) []Cause {
-	deferred, code := s.Job.WaitsFor == store.WaitsForGroup, CauseGroupPaused
+	deferred := s.Job.WaitsFor == store.WaitsForGroup
+	code := CauseGroupPaused
 	switch {
 	case s.cancelRequested:
 		code = CauseCancelling
@@ -347,10 +357,12 @@ func withoutQueuePosition(causes []Cause) []Cause {
 }
 
 func (s *jobState) processingCode() CauseCode {
-	known, alive := false, false
+	known := false
+	alive := false
 	for i := range s.Workers {
 		if w := &s.Workers[i]; w.Name == s.Job.LockedBy {
-			known, alive = true, alive || w.Alive
+			known = true
+			alive = alive || w.Alive
 		}
 	}
 	if known && !alive || !s.Job.LeasedUntil.After(s.Now) {

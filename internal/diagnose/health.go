@@ -64,7 +64,8 @@ func (s *snapshot) databaseProblems() (all []Problem) {
 	p := Problem{Code: ProblemWritesBlocked, Level: LevelWarning}
 	switch {
 	case s.database.ReadOnly:
-		p.Level, p.Text = LevelCritical, "The database is read-only."
+		p.Level = LevelCritical
+		p.Text = "The database is read-only."
 		p.Do = "Connect to the primary, and check default_transaction_read_only."
 	case len(s.database.Locked) == 0:
 		return all
@@ -177,25 +178,33 @@ func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
 		p.Text = pausedText(c)
 		p.Advice = resumeChannel(cmp.Or(c.PausedWith, name))
 	case workers.running == 0 && c.Due > 0 && s.workersKnown():
-		p.Code, p.Level = ProblemNoWorker, LevelCritical
-		p.Text, p.Do = "No running worker is registered for "+name+"."+channelHint(name, s.workers), "Start a worker with a provider for this channel."
+		p.Code = ProblemNoWorker
+		p.Level = LevelCritical
+		p.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
+		p.Do = "Start a worker with a provider for this channel."
 		if inWrongCase(name, s.workers) {
 			p.Do = rescheduleAdvice
 		}
 	case workers.running == 0 && inWrongCase(name, s.workers): // its jobs are not due yet
-		p.Code, p.Since = ProblemNoWorker, time.Time{}
-		p.Text, p.Do = "No running worker is registered for "+name+"."+channelHint(name, s.workers), rescheduleAdvice
+		p.Code = ProblemNoWorker
+		p.Since = time.Time{}
+		p.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
+		p.Do = rescheduleAdvice
 	case s.tenant == nil && (!c.CircuitOpenedAt.IsZero() || workers.running > 0 && workers.circuits == workers.running):
-		p.Code, p.Since = ProblemCircuitOpen, c.CircuitOpenedAt
-		p.Text, p.JobID = providerFailingText(name), workers.failedJob
+		p.Code = ProblemCircuitOpen
+		p.Since = c.CircuitOpenedAt
+		p.Text = providerFailingText(name)
+		p.JobID = workers.failedJob
 		p.Do = "Check your provider credentials and account, then the provider's status page."
 	case c.ReadyLag >= s.LagWarning:
 		p.Code = ProblemChannelLagging
 		p.Level = s.lagLevel(c.ReadyLag)
 		p.Since = s.now.Add(-c.ReadyLag)
-		p.Text, p.Do = name+" is lagging.", "Check for busy workers or a slow provider."
+		p.Text = name + " is lagging."
+		p.Do = "Check for busy workers or a slow provider."
 	case c.Lag >= s.LagWarning:
-		p.Code, p.Text = ProblemJobsHeld, "Throttling or a failing recipient is delaying some "+name+" jobs."
+		p.Code = ProblemJobsHeld
+		p.Text = "Throttling or a failing recipient is delaying some " + name + " jobs."
 		p.Do = "Check the channel's holds."
 	default:
 		return Problem{}, false
@@ -279,10 +288,12 @@ func (s *snapshot) limitProblems() (all []Problem) {
 		quota := cmp.Or(w.QuotaChannel, w.Channel)
 		switch {
 		case w.Paused:
-			p.Code, p.Text = ProblemTenantPaused, "Tenant "+w.Tenant+" is paused and has due jobs."
+			p.Code = ProblemTenantPaused
+			p.Text = "Tenant " + w.Tenant + " is paused and has due jobs."
 			p.Advice = resumeTenant(w.Tenant)
 		case w.ReserveLeft:
-			p.Channel, p.Text = w.Channel, "Tenant "+w.Tenant+" has used its "+quota+" quota, except the reserve for HIGH jobs, and has due jobs."
+			p.Channel = w.Channel
+			p.Text = "Tenant " + w.Tenant + " has used its " + quota + " quota, except the reserve for HIGH jobs, and has due jobs."
 			p.Text += alsoCovers(quota, w.Channel)
 			p.Do = "To send the jobs before the quota resets, raise it or lower its reserve."
 		case w.Quota:
@@ -291,7 +302,8 @@ func (s *snapshot) limitProblems() (all []Problem) {
 		case w.Budget:
 			continue
 		default:
-			p.Text, p.Do = "Jobs of tenant "+w.Tenant+" are waiting for its rate limit.", "To send the jobs sooner, raise the limit."
+			p.Text = "Jobs of tenant " + w.Tenant + " are waiting for its rate limit."
+			p.Do = "To send the jobs sooner, raise the limit."
 		}
 		if !slices.ContainsFunc(all, func(other Problem) bool { return other.Text == p.Text }) {
 			all = append(all, p)
@@ -596,7 +608,8 @@ func (s *snapshot) webhookProblems() []Problem {
 			p.Code = ProblemEndpointDisabled
 			p.Since = e.DisabledAt
 			p.Text = endpointDisabledText(e.Name)
-			p.Do, p.Command = "Enable the endpoint once it has recovered.", command(e.Name, "webhooks", "enable")
+			p.Do = "Enable the endpoint once it has recovered."
+			p.Command = command(e.Name, "webhooks", "enable")
 		case !disabled && e.Failures >= repeatedFailures:
 			p.Code = ProblemEventsFailing
 			p.Since = e.FailingSince

@@ -86,7 +86,8 @@ func (r Reader) holds(ctx context.Context) ([]store.HoldRow, error) {
 	providers := map[string][]string{}
 	for _, h := range holds {
 		if _, known := providers[h.Channel]; !known && onSharedProvider(h) && h.Open && !h.FailedOver {
-			if providers[h.Channel], err = r.Store.TenantProviders(ctx, r.Pool, *r.Tenant, h.Channel); err != nil {
+			providers[h.Channel], err = r.Store.TenantProviders(ctx, r.Pool, *r.Tenant, h.Channel)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -185,7 +186,8 @@ func (s *jobState) describeHold(row *store.HoldRow) Cause {
 }
 
 func (s *jobState) describeCircuit(row *store.HoldRow) Cause {
-	c, probeAt := s.describeHold(row), row.ProbeAt
+	c := s.describeHold(row)
+	probeAt := row.ProbeAt
 	switch {
 	case s.Job.Priority == priorityHigh: // only each worker knows whether its circuit holds HIGH jobs
 		c.Text += " This job has HIGH priority, so it bypasses the circuit unless a HIGH job has also failed, " +

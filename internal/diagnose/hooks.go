@@ -155,7 +155,8 @@ func (s *snapshot) hookProblems() (all []Problem) {
 	}
 	for _, w := range s.hookWaits {
 		p := Problem{Code: ProblemUnresolved, Level: LevelWarning, Channel: w.channel, JobID: w.job}
-		p.Text, p.Advice = w.channel+" jobs with a user are waiting, because the Resolve hook fails or returns invalid results.", checkResolve
+		p.Text = w.channel + " jobs with a user are waiting, because the Resolve hook fails or returns invalid results."
+		p.Advice = checkResolve
 		if w.hook == store.HookPrepare {
 			p.Code = ProblemUnrendered
 			p.Text = w.channel + " jobs are waiting, because a worker cannot render their templates."

@@ -23,7 +23,8 @@ func (s *snapshot) reminders() (all []Reminder) {
 		expires := " expires at " + k.ExpiresAt.UTC().Format("2006-01-02 15:04 MST") + "."
 		r := Reminder{"key_expiring", "API key " + k.Name + expires, "Replace it with: notifyq-api keys rotate " + k.Name}
 		if s.tenant != nil { // a key's name is an actor, which tenants do not see
-			r.Text, r.Do = "One of your API keys"+expires, contactOperator.Do
+			r.Text = "One of your API keys" + expires
+			r.Do = contactOperator.Do
 		}
 		all = append(all, r)
 	}

@@ -83,7 +83,8 @@ func (r *reputationRule) alarms(scopes []store.Reputation) (all []Problem) {
 	for _, scope := range slices.SortedStableFunc(slices.Values(scopes), func(a, b store.Reputation) int { return width(&a) - width(&b) }) {
 		p, percent, high := r.judge(*scope.Channel, scope.DeliveryCounts)
 		key, w := sender{*scope.Tenant, p.Channel}, width(&scope)
-		counts, left := explained[key], p.Count
+		counts := explained[key]
+		left := p.Count
 		if w > 0 { // the alarms of groups say nothing about jobs without a group
 			grouped, _, _ := r.judge(p.Channel, scope.InGroups)
 			left -= min(counts[0], grouped.Count)
@@ -105,7 +106,8 @@ func (r *reputationRule) describe(p Problem, scope *store.Reputation, percent fl
 	p.Tenant = *scope.Tenant
 	p.Group = *cmp.Or(scope.Group, new(""))
 	p.Category = *cmp.Or(scope.Category, new(""))
-	jobs, base := p.Channel+" jobs of the default tenant", "sent"
+	jobs := p.Channel + " jobs of the default tenant"
+	base := "sent"
 	if p.Tenant != "" {
 		jobs = p.Channel + ` jobs of tenant "` + p.Tenant + `"`
 	}
@@ -137,7 +139,8 @@ func (s *snapshot) limitAlarms(all []Problem) (kept []Problem) {
 	slices.SortStableFunc(all, func(a, b Problem) int { return cmp.Or(b.Level.rank()-a.Level.rank(), b.Count-a.Count) })
 	ofTenant := map[string]int{}
 	for _, p := range all {
-		if ofTenant[p.Tenant]++; len(kept) < maxAlarms && (s.tenant != nil || ofTenant[p.Tenant] <= maxTenantAlarms) {
+		ofTenant[p.Tenant]++
+		if len(kept) < maxAlarms && (s.tenant != nil || ofTenant[p.Tenant] <= maxTenantAlarms) {
 			kept = append(kept, p)
 		}
 	}
@@ -153,7 +156,8 @@ func (s *snapshot) countedSent(channel string) (sent int) {
 	largest := map[string]int{} // by tenant, whose scopes overlap
 	for i := range s.reputations {
 		if r := &s.reputations[i]; *r.Channel == channel && r.Sent > largest[*r.Tenant] {
-			sent, largest[*r.Tenant] = sent+r.Sent-largest[*r.Tenant], r.Sent
+			sent = sent + r.Sent - largest[*r.Tenant]
+			largest[*r.Tenant] = r.Sent
 		}
 	}
 	return sent
@@ -162,7 +166,8 @@ func (s *snapshot) countedSent(channel string) (sent int) {
 // channelAlarms covers the reports that the named alarms do not, such as those without a job or those of many small senders.
 func (r *reputationRule) channelAlarms(s *snapshot, named []Problem) (all []Problem) {
 	for i := range s.channels {
-		name, rates := s.channels[i].Name, s.channels[i].Reports
+		name := s.channels[i].Name
+		rates := s.channels[i].Reports
 		rates.Sent = max(rates.Sent, s.countedSent(name))
 		p, percent, high := r.judge(name, store.DeliveryCounts{
 			Sent:        rates.Sent,

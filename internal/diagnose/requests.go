@@ -26,7 +26,8 @@ func (r Reader) loadRequest(ctx context.Context, s *jobState) error {
 	}
 	jobs, err := r.Store.Jobs(ctx, r.Pool, r.Tenant, id)
 	if len(jobs) > 0 {
-		s.request, s.related = requests[s.Job.ID], &jobs[0]
+		s.request = requests[s.Job.ID]
+		s.related = &jobs[0]
 	}
 	return err
 }
@@ -182,7 +183,8 @@ func lastChance(fallback *store.Job) time.Time {
 
 // withFallback describes the fallback of a primary that ended without being sent.
 func (s *jobState) withFallback(c Cause) Cause {
-	job, f := &s.Job, s.related
+	job := &s.Job
+	f := s.related
 	subject := "The job's " + s.itsFallback() + " "
 	switch {
 	case f == nil && job.FallbackStarted: // retention has deleted it, or it is paired with another device's job
@@ -218,11 +220,13 @@ func (s *jobState) fallbackFor() string {
 
 // withPrimary describes the primary of a fallback that ended without being sent.
 func (s *jobState) withPrimary(c Cause) Cause {
-	job, p := &s.Job, s.related
+	job := &s.Job
+	p := s.related
 	if p == nil {
 		return c.prefixed(s.fallbackFor() + ".")
 	}
-	progress, unused := s.relatedProgress(), job.Reason == reasonFallbackUnused
+	progress := s.relatedProgress()
+	unused := job.Reason == reasonFallbackUnused
 	switch {
 	case s.relatedIs(store.RequestSent) && !undelivered(p):
 		c.Advice = Advice{}
@@ -233,9 +237,11 @@ func (s *jobState) withPrimary(c Cause) Cause {
 		c.Advice = Advice{}
 		return c.prefixed(s.fallbackFor() + ", which " + progress + "." + sharedUnused)
 	case unused && (refusedForOptOut(p) || p.Reason == store.ReasonSuppressed):
-		progress, c.Advice = "was not sent because its recipient may have opted out", s.checkRelated()
+		progress = "was not sent because its recipient may have opted out"
+		c.Advice = s.checkRelated()
 	case unused && p.Reason == store.ReasonUnreachable && p.ErrorCode != "":
-		progress, c.Advice = "was cancelled because "+whyUnreachable(p.ErrorCode), Advice{}
+		progress = "was cancelled because " + whyUnreachable(p.ErrorCode)
+		c.Advice = Advice{}
 	case unused, job.Reason == reasonExpired, job.Status == store.StatusPending:
 		c.Advice = s.checkRelated()
 	}
@@ -304,7 +310,8 @@ func (s *jobState) cutShort(c Cause) Cause {
 	if s.Job.FallbackID == uuid.Nil || !s.relatedMayBeSent() || !s.related.NextAttemptAt.Before(c.Until) || c.Code == CauseUserTiming {
 		return c
 	}
-	due, when := s.related.NextAttemptAt, "already due"
+	due := s.related.NextAttemptAt
+	when := "already due"
 	if due.After(s.Now) {
 		when = "due before that, at " + formatTime(due)
 		if !byCategory {

@@ -190,7 +190,8 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		others = append(others, healthCheck{
 			name: "events",
 			load: func() (err error) {
-				if s.webhooks, err = r.Store.EndpointsOfTenant(ctx, r.Pool, *r.Tenant); err == nil && len(s.webhooks) > 0 {
+				s.webhooks, err = r.Store.EndpointsOfTenant(ctx, r.Pool, *r.Tenant)
+				if err == nil && len(s.webhooks) > 0 {
 					s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, r.Tenant)
 				}
 				return err
@@ -201,7 +202,8 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		{
 			name: "channels",
 			load: func() (err error) {
-				if s.channels, s.limitWaits, err = r.channels(ctx, true); err == nil {
+				s.channels, s.limitWaits, err = r.channels(ctx, true)
+				if err == nil {
 					s.limitWaits, err = r.withoutPurges(ctx, s.limitWaits)
 				}
 				if err == nil {
@@ -229,7 +231,8 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		{
 			name: "deliveries",
 			load: func() (err error) {
-				if s.results, err = r.Store.Results(ctx, r.Pool, r.Tenant, recentWindow); err == nil {
+				s.results, err = r.Store.Results(ctx, r.Pool, r.Tenant, recentWindow)
+				if err == nil {
 					s.rejected, err = r.Store.Rejections(ctx, r.Pool, r.Tenant)
 				}
 				if err == nil {
@@ -259,7 +262,8 @@ func (r Reader) oversizedJobs(ctx context.Context, channels []Channel) ([]store.
 }
 
 func (r Reader) checkWorkers(ctx context.Context, s *snapshot) (err error) {
-	if s.workers, err = r.Store.Workers(ctx, r.Pool); err == nil && r.Tenant == nil {
+	s.workers, err = r.Store.Workers(ctx, r.Pool)
+	if err == nil && r.Tenant == nil {
 		s.processes, err = r.Store.Processes(ctx, r.Pool)
 	}
 	if s.Own != nil {
@@ -269,13 +273,16 @@ func (r Reader) checkWorkers(ctx context.Context, s *snapshot) (err error) {
 }
 
 func (r Reader) checkEvents(ctx context.Context, s *snapshot) (err error) {
-	if s.endpoints, err = r.Store.ListEndpoints(ctx, r.Pool, maxEndpoints); err != nil {
+	s.endpoints, err = r.Store.ListEndpoints(ctx, r.Pool, maxEndpoints)
+	if err != nil {
 		return err
 	}
-	if s.outbox, err = r.Store.Outbox(ctx, r.Pool, []int32{repeatedFailures}); err != nil {
+	s.outbox, err = r.Store.Outbox(ctx, r.Pool, []int32{repeatedFailures})
+	if err != nil {
 		return err
 	}
-	if s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil); err != nil {
+	s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil)
+	if err != nil {
 		return err
 	}
 	s.requestsOverdue, err = r.Store.RequestEventsOverdue(ctx, r.Pool)
@@ -295,7 +302,8 @@ func (r Reader) checkFailures(ctx context.Context, s *snapshot) error {
 		}
 	}
 	all = slices.DeleteFunc(all, old)
-	if err = r.markCovered(ctx, all); err == nil {
+	err = r.markCovered(ctx, all)
+	if err == nil {
 		s.failures = all
 	}
 	return err
@@ -305,7 +313,8 @@ func (r Reader) checkFailures(ctx context.Context, s *snapshot) error {
 const briefLock = 200 * time.Millisecond
 
 func (r Reader) checkWritable(ctx context.Context, s *snapshot) (err error) {
-	if s.database, err = r.Store.Writability(ctx, r.Pool); err != nil {
+	s.database, err = r.Store.Writability(ctx, r.Pool)
+	if err != nil {
 		return err
 	}
 	s.now = s.database.Now

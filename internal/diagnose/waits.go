@@ -93,7 +93,8 @@ func (l *waitLoader) loadShared(ctx context.Context, situations []store.Situatio
 		groups = append(groups, store.GroupKey{Tenant: job.Tenant, Name: job.Group})
 		tenants = append(tenants, job.Tenant)
 	}
-	if l.stops, err = l.Store.Stops(ctx, l.Pool, groups, ids); err != nil {
+	l.stops, err = l.Store.Stops(ctx, l.Pool, groups, ids)
+	if err != nil {
 		return err
 	}
 	if err := l.loadHolds(ctx, situations); err != nil {
@@ -140,7 +141,8 @@ func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situa
 	if len(fallbacks) == 0 {
 		return nil
 	}
-	if l.requests, err = l.Store.Requests(ctx, l.Pool, fallbacks); err != nil {
+	l.requests, err = l.Store.Requests(ctx, l.Pool, fallbacks)
+	if err != nil {
 		return err
 	}
 	l.primaries, err = l.Store.Jobs(ctx, l.Pool, l.Tenant, primaries...)
@@ -155,7 +157,8 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 		return nil
 	}
 	if i := slices.IndexFunc(l.primaries, func(p store.Job) bool { return p.ID == job.FallbackFor }); i >= 0 {
-		s.related, s.request = &l.primaries[i], l.requests[job.ID]
+		s.related = &l.primaries[i]
+		s.request = l.requests[job.ID]
 	}
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
 	for i := range l.allHolds {
@@ -165,12 +168,14 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 	}
 	key := partition{tenant: job.Tenant, channel: job.Channel}
 	if _, known := l.providers[key]; !known && slices.ContainsFunc(s.Holds, onSharedProvider) {
-		if l.providers[key], err = l.Store.TenantProviders(ctx, l.Pool, job.Tenant, job.Channel); err != nil {
+		l.providers[key], err = l.Store.TenantProviders(ctx, l.Pool, job.Tenant, job.Channel)
+		if err != nil {
 			return err
 		}
 	}
 	s.providers = l.providers[key]
-	if s.budget, err = l.delay(ctx, store.AllTenants, l.limits[store.AllTenants], job); err != nil || job.Tenant == "" {
+	s.budget, err = l.delay(ctx, store.AllTenants, l.limits[store.AllTenants], job)
+	if err != nil || job.Tenant == "" {
 		return err
 	}
 	s.limits = cmp.Or(l.limits[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(l.limits[store.DefaultLimits])
@@ -188,7 +193,8 @@ func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.Tena
 	d, known := l.delays[key]
 	if !known {
 		unreserved := store.Job{Channel: job.Channel, Priority: job.Priority}
-		if d, err = tenant.JobDelay(ctx, l.Store, l.Pool, limits, &unreserved, 0); err != nil {
+		d, err = tenant.JobDelay(ctx, l.Store, l.Pool, limits, &unreserved, 0)
+		if err != nil {
 			return d, err
 		}
 		l.delays[key] = d
@@ -220,7 +226,8 @@ func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 	if err != nil {
 		return err
 	}
-	if s.delay, err = tenant.JobDelay(ctx, l.Store, l.Pool, &s.limits, job, t.inTenant); err != nil {
+	s.delay, err = tenant.JobDelay(ctx, l.Store, l.Pool, &s.limits, job, t.inTenant)
+	if err != nil {
 		return err
 	}
 	key := partitionOf(job.Tenant, job)

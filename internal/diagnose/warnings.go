@@ -80,7 +80,8 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 	}
 	if err == nil && slices.ContainsFunc(t.Channels, func(name string) bool { return name != "" }) {
 		var served []string
-		if served, err = r.Store.ServedChannels(ctx, r.Pool); err == nil {
+		served, err = r.Store.ServedChannels(ctx, r.Pool)
+		if err == nil {
 			all = append(all, channelWarnings(t, served)...)
 		}
 	}
@@ -105,19 +106,22 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 	}
 	if err == nil && t.Group.Name != "" {
 		var names []string
-		if names, err = r.Store.GroupSpellings(ctx, r.Pool, t.Group); len(names) > 0 && !slices.Contains(names, t.Group.Name) {
+		names, err = r.Store.GroupSpellings(ctx, r.Pool, t.Group)
+		if len(names) > 0 && !slices.Contains(names, t.Group.Name) {
 			all = append(all, fmt.Sprintf("Group names are case-sensitive. Did you mean %q?", names[0]))
 		}
 	}
 	if err == nil && t.Unmatched.Category != "" {
 		var name string
-		if name, err = r.categorySpelling(ctx, t.Unmatched); name != "" {
+		name, err = r.categorySpelling(ctx, t.Unmatched)
+		if name != "" {
 			all = append(all, fmt.Sprintf("Category names are case-sensitive. Did you mean %q?", name))
 		}
 	}
 	if err == nil && t.ItemsWarning != "" {
 		var items int
-		if items, err = r.Store.CountWaitingItems(ctx, r.Pool, t.Items, t.ItemsExpected+1); items > t.ItemsExpected {
+		items, err = r.Store.CountWaitingItems(ctx, r.Pool, t.Items, t.ItemsExpected+1)
+		if items > t.ItemsExpected {
 			all = append(all, t.ItemsWarning)
 		}
 	}
@@ -265,7 +269,8 @@ func (r Reader) userWarning(ctx context.Context, user store.UserKey) (string, er
 // tenantWarning accepts a tenant without jobs only if no other spelling has any, because its data may stem from an earlier mistake.
 func (r Reader) tenantWarning(ctx context.Context, name string, ignored store.TenantData) (string, error) {
 	_, size := utf8.DecodeRuneInString(name)
-	upper, lower := strings.ToUpper(name[:size]), strings.ToLower(name[:size])
+	upper := strings.ToUpper(name[:size])
+	lower := strings.ToLower(name[:size])
 	spellings := []string{name, strings.TrimSpace(name), strings.ToLower(name), strings.ToUpper(name), upper + strings.ToLower(name[size:])}
 	data, err := r.Store.TenantData(ctx, r.Pool, spellings...)
 	if err != nil {
@@ -298,7 +303,8 @@ func didYouMean(name string, known []string) string {
 
 func channelWarnings(t Target, served []string) (all []string) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(t.Channels))) {
-		warning, sub := channelWarning(name, served), slices.IndexFunc(served, func(s string) bool { return store.Covers(name, s) })
+		warning := channelWarning(name, served)
+		sub := slices.IndexFunc(served, func(s string) bool { return store.Covers(name, s) })
 		switch {
 		case warning == "" || sub >= 0 && t.Covering:
 		case sub >= 0:
@@ -330,7 +336,8 @@ func channelWarning(name string, served []string) string {
 		return ""
 	}
 	if len(served) == 0 {
-		if served = []string{strings.ToUpper(name)}; served[0] == name || !slices.Contains([]string{"EMAIL", "SMS", "PUSH"}, served[0]) {
+		served = []string{strings.ToUpper(name)}
+		if served[0] == name || !slices.Contains([]string{"EMAIL", "SMS", "PUSH"}, served[0]) {
 			return ""
 		}
 	}
@@ -421,7 +428,8 @@ type channelList struct {
 
 // AddWarnings sets the Warning of pending jobs whose channel no worker serves. If it cannot read the workers, it adds none.
 func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pgxpool.Pool, jobs []store.Job) {
-	list, fresh := c.latest.Load(), false
+	list := c.latest.Load()
+	fresh := false
 	for i := range jobs {
 		job := &jobs[i]
 		if job.Status != store.StatusPending {
@@ -432,7 +440,8 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 			if err != nil {
 				return
 			}
-			list, fresh = &channelList{names, time.Now()}, true
+			list = &channelList{names, time.Now()}
+			fresh = true
 			c.latest.Store(list)
 		}
 		job.Warning = jobWarning(job.Channel, list.names)

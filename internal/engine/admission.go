@@ -58,7 +58,8 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err 
 	}
 	decisions, deferred, err := s.admitOnce(ctx, jobs, canStart)
 	if store.IsBusy(err) {
-		if jobs, canStart, err = s.postponeBusy(ctx, jobs, canStart); err == nil && len(jobs) > 0 {
+		jobs, canStart, err = s.postponeBusy(ctx, jobs, canStart)
+		if err == nil && len(jobs) > 0 {
 			decisions, deferred, err = s.admitOnce(ctx, jobs, canStart)
 		}
 	}
@@ -285,7 +286,8 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 	if a.Drop {
 		j.verdict = presend.Verdict{Action: presend.Cancel, Reason: "category_limit"}
 	} else {
-		quota, delay := j.verdict.Quota, time.Until(a.At)-time.Duration(s.e.clockOffset.Load())
+		quota := j.verdict.Quota
+		delay := time.Until(a.At) - time.Duration(s.e.clockOffset.Load())
 		j.verdict = presend.Verdict{
 			Action:   presend.Wait,
 			Reason:   quota.WaitsFor,
@@ -374,8 +376,10 @@ func (f *fastAdmissions) firstPerRecipient(jobs []*Job) []store.FirstAdmission {
 			seen[key] = struct{}{}
 			a := store.FirstAdmission{JobID: j.ID, Key: key, Lock: store.RecipientLock(key), Channel: j.Channel}
 			if quota := j.verdict.Quota; quota != nil {
-				a.Usage, a.UsageOnly = quota.Usage(j.ID, key, j.Channel), j.channel.slack == 0
-				a.Usage.Token, a.OthersAllowed = j.Token, quota.OthersAllowed()
+				a.Usage = quota.Usage(j.ID, key, j.Channel)
+				a.UsageOnly = j.channel.slack == 0
+				a.Usage.Token = j.Token
+				a.OthersAllowed = quota.OthersAllowed()
 			}
 			requests = append(requests, a)
 		}

@@ -161,7 +161,8 @@ func (ch *channelState) attach(j *Job) {
 
 func (ch *channelState) detach(j *Job) {
 	ch.claimed--
-	if j.load.jobs--; j.load.jobs == 0 {
+	j.load.jobs--
+	if j.load.jobs == 0 {
 		delete(ch.tenants, j.Tenant)
 	}
 }
@@ -185,15 +186,18 @@ func (ch *channelState) push(j *Job) {
 		ps.byPartition[partition], ps.queues = q, slices.Insert(ps.queues, at, q)
 	}
 	q.push(j)
-	j.state, j.queue = waiting, q
+	j.state = waiting
+	j.queue = q
 	ch.countWaiting(j, 1)
 }
 
 // take removes a waiting job, and moves its partition to the end of the round if its turn is over.
 func (ch *channelState) take(j *Job) {
-	ps, q := &ch.priorities[j.Priority], j.queue
+	ps := &ch.priorities[j.Priority]
+	q := j.queue
 	q.remove(j)
-	j.state, j.queue = ended, nil
+	j.state = ended
+	j.queue = nil
 	ch.countWaiting(j, -1)
 	if j.load.endsTurn() || q.len() == 0 {
 		moveToEnd(ps.queues, q)
@@ -258,7 +262,8 @@ func (f *fifo) pop() *Job {
 	f.jobs[f.head] = nil
 	f.head++
 	if f.head > f.len() { // or a queue that never runs empty would grow forever
-		f.jobs, f.head = slices.Delete(f.jobs, 0, f.head), 0
+		f.jobs = slices.Delete(f.jobs, 0, f.head)
+		f.head = 0
 	}
 	return j
 }
@@ -323,7 +328,8 @@ type callLatency struct {
 
 func (c *callLatency) add(took time.Duration, now time.Time) {
 	c.mean += (took - c.mean) / 8
-	c.mean, c.progress = max(c.mean, took/2), now
+	c.mean = max(c.mean, took/2)
+	c.progress = now
 }
 
 // callTime estimates the duration of ch's next call.
@@ -351,6 +357,7 @@ func (p *peak) value(now time.Time) int {
 
 func (p *peak) note(n int, now time.Time) {
 	if n >= p.n || now.Sub(p.at) > peakFor/2 {
-		p.n, p.at = n, now
+		p.n = n
+		p.at = now
 	}
 }

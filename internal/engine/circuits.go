@@ -183,12 +183,14 @@ func (s *channelSync) readSignals(now time.Time) bool {
 	if age := now.Sub(s.signalsAt); age < signalsEvery || (age < idleSignalsEvery && !s.hadJobs) {
 		return false
 	}
-	s.signalsAt, s.hadJobs = now, false
+	s.signalsAt = now
+	s.hadJobs = false
 	return true
 }
 
 func (ch *channelState) applySignals(s store.Signals, now time.Time) {
-	ch.sync.held, ch.sync.resumable = s.Held, s.Resumable
+	ch.sync.held = s.Held
+	ch.sync.resumable = s.Resumable
 	if s.HighInUse {
 		ch.highSeenAt = now
 	}
@@ -223,7 +225,8 @@ func (c *claimer) syncHolds(ctx context.Context, ch *channelState) error {
 }
 
 func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provider, held bool) error {
-	cj, sent := c.e.jobs, time.Now()
+	cj := c.e.jobs
+	sent := time.Now()
 	cj.mu.Lock()
 	heldPartitions := ch.heldPartitions(p, sent)
 	changes, needed := p.breaker.Changes(cj.probeDemandLocked(ch, heldPartitions, sent), sent)
@@ -285,7 +288,8 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 }
 
 func (c *claimer) reportHigh(ctx context.Context, ch *channelState) error {
-	cj, now := c.e.jobs, time.Now()
+	cj := c.e.jobs
+	now := time.Now()
 	cj.mu.Lock()
 	due := ch.sync.highReportDue(now)
 	ch.sync.sawHigh = false

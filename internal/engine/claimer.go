@@ -72,7 +72,8 @@ func newClaimer(e *Engine) *claimer {
 }
 
 func (c *claimer) loop(ctx context.Context) {
-	poll, wake := poller{timer: time.NewTimer(0), at: time.Now()}, time.NewTimer(time.Hour)
+	poll := poller{timer: time.NewTimer(0), at: time.Now()}
+	wake := time.NewTimer(time.Hour)
 	defer poll.timer.Stop()
 	defer wake.Stop()
 	defer c.checking.Wait()
@@ -212,7 +213,8 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 	}
 	surplus, filled := c.e.jobs.addClaimed(plans, jobs, lock, time.Now())
 	c.startHookCalls(ctx)
-	if c.short = !filled; c.short && len(jobs) > 0 {
+	c.short = !filled
+	if c.short && len(jobs) > 0 {
 		c.arrived = len(jobs)
 		c.claimedAt = now
 	} else if c.short && !fullScan {

@@ -164,7 +164,8 @@ func New(cfg Config) *Engine {
 	e.recorder = newRecorder(e)
 	e.renewer = newLeaseRenewer(e)
 	e.spare = make(chan func())
-	e.launch, e.record = func(j *Job) { e.spawn(func() { e.runFrom(j) }) }, e.recorder.Add
+	e.launch = func(j *Job) { e.spawn(func() { e.runFrom(j) }) }
+	e.record = e.recorder.Add
 	e.newRedrive = make(chan struct{}, 1)
 	e.newSweep = make(chan struct{}, 1)
 	e.usageRead = make(chan struct{}, 1)

@@ -179,7 +179,8 @@ func (cj *claimedJobs) endHandoff(jobs []*Job, reserved map[string]int, now time
 	if len(jobs) == 0 || !cj.ticking {
 		cj.wakeClaimer() // a claim may have found no capacity, and new jobs need ticks
 	}
-	if cj.handoffs--; cj.draining && cj.handoffs == 0 {
+	cj.handoffs--
+	if cj.draining && cj.handoffs == 0 {
 		close(cj.handoffsDone)
 	}
 	return surplus

@@ -62,7 +62,8 @@ func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time
 
 // allowsHooks also limits the jobs at a slow hook, because they all need capacity when it returns.
 func (a *allowance) allowsHooks(part *partition) bool {
-	need, ch := part.Hooks(), a.channel
+	need := part.Hooks()
+	ch := a.channel
 	return ch.hooksReady(need, a.priority, a.now) &&
 		(!need.Has(store.HookResolve) || 2*ch.priorities[a.priority].hooks.unreserved <= min(a.want, ch.share.maxClaimed))
 }
@@ -153,7 +154,8 @@ func (q *hookQueue) setReserved(c *hookCall, reserved bool) {
 	if c.reserved == reserved {
 		return
 	}
-	h, n := c.state(), len(c.jobs)
+	h := c.state()
+	n := len(c.jobs)
 	c.reserved = reserved
 	if !reserved {
 		n = -n
@@ -226,7 +228,8 @@ func (e *Engine) resolve(ctx context.Context, jobs []*Job) {
 		for i, j := range some {
 			rows[i] = j.Claimed
 		}
-		results, now := e.cfg.Resolve(ctx, rows), time.Now()
+		results := e.cfg.Resolve(ctx, rows)
+		now := time.Now()
 		for i, j := range some {
 			j.unresolved = false
 			j.resolution = &results[i]
@@ -246,7 +249,8 @@ func (s *starter) withResolved(jobs []*Job) []*Job {
 	now := time.Now()
 	var outdated []*Job
 	for _, j := range jobs {
-		if j.unresolved = j.resolutionOutdated(now) && !j.resolvedAgain; j.unresolved {
+		j.unresolved = j.resolutionOutdated(now) && !j.resolvedAgain
+		if j.unresolved {
 			outdated = append(outdated, j)
 		}
 		j.resolvedAgain = false
@@ -256,7 +260,8 @@ func (s *starter) withResolved(jobs []*Job) []*Job {
 	}
 	var byPriority [high + 1][]*Job
 	jobs = slices.DeleteFunc(jobs, func(j *Job) bool {
-		if j.resolvedAgain = slices.ContainsFunc(outdated, func(o *Job) bool { return o == j || (o.batch != nil && o.batch == j.batch) }); j.resolvedAgain {
+		j.resolvedAgain = slices.ContainsFunc(outdated, func(o *Job) bool { return o == j || (o.batch != nil && o.batch == j.batch) })
+		if j.resolvedAgain {
 			j.unresolved, byPriority[j.Priority] = j.resolution != nil, append(byPriority[j.Priority], j)
 		}
 		return j.resolvedAgain

@@ -228,7 +228,8 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 // uncertain: either the clock was changed, or the machine was suspended and lost the job. The database must then
 // confirm the lease within the margin.
 func (j *Job) leaseExpiringLocked(now time.Time) (expiring, uncertain bool) {
-	x, margin := j.longCall, j.channel.margin
+	x := j.longCall
+	margin := j.channel.margin
 	switch {
 	case j.leaseLeftLocked(now) >= margin:
 		x.confirmBy = time.Time{}

@@ -81,7 +81,8 @@ func (s *lowerBoundSearch) step(ctx context.Context) time.Duration {
 	s.took, s.rest = took, (lowerBoundShare-1)*min(took, s.took) // one stalled search must not delay the next
 	rest := s.rest
 	if err != nil || took < slowScan/2 { // the claimer logs errors that matter
-		oldest, rest = nil, lowerBoundRetry
+		oldest = nil
+		rest = lowerBoundRetry
 	}
 	s.set(oldest)
 	timing.Sleep(ctx, rest)

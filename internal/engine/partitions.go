@@ -109,7 +109,8 @@ func (s *partitionSet) add(name store.Partition) *partition {
 func (s *partitionSet) remove(part *partition) {
 	t := part.tenant
 	delete(s.byName, part.Partition)
-	if t.partitions = slices.DeleteFunc(t.partitions, func(o *partition) bool { return o == part }); len(t.partitions) == 0 {
+	t.partitions = slices.DeleteFunc(t.partitions, func(o *partition) bool { return o == part })
+	if len(t.partitions) == 0 {
 		s.round.Remove(t.element)
 		delete(s.byTenant, t.name)
 		if s.drained == nil || len(s.drained) >= maxPartitions {
@@ -122,7 +123,8 @@ func (s *partitionSet) remove(part *partition) {
 // served moves a partition to the end of its round, and its tenant too if its turn is over.
 func (s *partitionSet) served(part *partition, jobs int, filled bool) {
 	moveToEnd(part.tenant.partitions, part)
-	if part.tenant.credit -= jobs; part.tenant.credit <= 0 || !filled {
+	part.tenant.credit -= jobs
+	if part.tenant.credit <= 0 || !filled {
 		s.toEnd(part.tenant)
 	}
 }
@@ -198,7 +200,8 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 			partitions.add(due.Partition).Newest = due.Newest
 		}
 	}
-	if partitions.resumeAt = found.Next; partitions.resumeAt == nil {
+	partitions.resumeAt = found.Next
+	if partitions.resumeAt == nil {
 		partitions.sweep(partitions.scans)
 	}
 	if partitions.len() == 0 && partitions.resumeAt == nil {
@@ -230,7 +233,8 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 	for _, j := range jobs {
 		from := source{j.storedPartition(), j.Priority}
 		c := counts[from]
-		if c.all++; c.all == 1 {
+		c.all++
+		if c.all == 1 {
 			sources = append(sources, from)
 		}
 		if j.moveTo != "" {
@@ -353,7 +357,8 @@ func (cj *claimedJobs) blockedPartition(ch *channelState, now time.Time) (best *
 				failing := part.unusable > 0 || target.Ineffective || target.provider.breaker.FailedRecently(t.name, now)
 				blocked := target.Open || (target.Ineffective && now.Before(ch.sync.bypassAt))
 				if failing && !blocked && ch.hooksReady(part.Hooks(), p, now) && !ch.limits.Held(t.name, ch.Channel, int16(p), now) {
-					best, priority = part, p
+					best = part
+					priority = p
 				}
 			}
 		}

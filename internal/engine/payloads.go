@@ -44,7 +44,8 @@ func newPacked(row *store.Claimed) *packed {
 		return nil
 	}
 	p := new(packed)
-	if p.manifest, p.err = content.Decode(row.Payload); p.manifest.Bytes > maxSmallPayload {
+	p.manifest, p.err = content.Decode(row.Payload)
+	if p.manifest.Bytes > maxSmallPayload {
 		p.class = largePayloads
 	}
 	return p
@@ -160,7 +161,8 @@ func (m *payloadMemory) detach(j *Job) {
 		return
 	}
 	for _, c := range j.packed.contents {
-		if c.jobs--; c.jobs == 0 {
+		c.jobs--
+		if c.jobs == 0 {
 			m.setData(j.packed.class, c, nil)
 			delete(m[j.packed.class].contents, c.contentKey)
 		}
@@ -198,7 +200,8 @@ func (m *derivedMemory) Release(bytes int) { m.Reserve(-bytes) }
 
 // cached returns the cached contents of j, and whether j may be sent with them without asking the database.
 func (cj *claimedJobs) cached(j *Job) (found content.Set, usable bool) {
-	found, usable = content.Set{}, true
+	found = content.Set{}
+	usable = true
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, c := range j.packed.contents {
@@ -214,7 +217,8 @@ func (cj *claimedJobs) cached(j *Job) (found content.Set, usable bool) {
 func (cj *claimedJobs) cache(j *Job, found content.Set, began time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	p, m := j.packed, &cj.memory[j.packed.class]
+	p := j.packed
+	m := &cj.memory[j.packed.class]
 	fits := m.free+p.manifest.Bytes > m.forHigh // a backlog always fills the budget, so allow the same excess as admits
 	for _, c := range p.contents {
 		if data := found[c.hash]; c.data != nil || fits && c.jobs > 1 && len(data) <= m.cacheCapacity {
@@ -265,7 +269,8 @@ func (s *starter) withPayload(jobs []*Job) []*Job {
 		}
 		o := outcome{job: j, kind: released, why: "payload not loaded", decision: Decision{Delay: loadRetry}}
 		if errors.Is(j.packed.err, content.ErrMissing) {
-			o.result.Error, o.decision.Delay = content.ErrMissing.Error(), missingRetry
+			o.result.Error = content.ErrMissing.Error()
+			o.decision.Delay = missingRetry
 		}
 		s.e.log.Warn("job.load_failed", "jobId", j.ID, "channel", j.Channel, "error", store.Describe(j.packed.err))
 		s.e.jobs.finishStarting(j)

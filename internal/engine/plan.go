@@ -195,7 +195,8 @@ func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 // add appends a range. In a full scan, it starts from the lower bound instead of its cursor.
 func (p *channelPlan) add(r store.Range) {
 	if p.fullScan {
-		r.Low, r.LowSince = store.Cursor{}, time.Time{}
+		r.Low = store.Cursor{}
+		r.LowSince = time.Time{}
 	}
 	r.LowerBound = p.channel.priorities[r.Priority].lowerBound.at
 	p.Ranges = append(p.Ranges, r)
@@ -243,7 +244,8 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 // nextTenants returns the next tenants of the round whose partitions may start a job. With equal weights, the least busy
 // come first. newPartitionsOnly leaves out the partitions that have waiting jobs, which have not qualified for the HIGH slot.
 func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
-	ch, ps := a.channel, &a.channel.priorities[a.priority]
+	ch := a.channel
+	ps := &a.channel.priorities[a.priority]
 	if a.capacity == 0 && !ch.restricted() {
 		return nil
 	}
@@ -264,7 +266,8 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 		if load := ch.tenants[tenant.name]; load != nil {
 			next.load = *load
 		}
-		if turns = append(turns, next); len(turns) >= min(2*a.capacity+maxCompared, maxTenantsPerClaim) {
+		turns = append(turns, next)
+		if len(turns) >= min(2*a.capacity+maxCompared, maxTenantsPerClaim) {
 			break
 		}
 	}
@@ -471,9 +474,11 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lo
 	switch {
 	case got.jobs == 0: // the channel may be paused
 	case !filled && !lockedAt.IsZero():
-		ps.cursor, ps.cursorAt = store.Cursor{At: lockedAt.Add(-lookBack)}, lockedAt
+		ps.cursor = store.Cursor{At: lockedAt.Add(-lookBack)}
+		ps.cursorAt = lockedAt
 	case (filled && fullScan) || got.last.After(ps.cursor): // a full scan that was cut short may leave more before the old cursor
-		ps.cursor, ps.cursorAt = got.last, lockedAt
+		ps.cursor = got.last
+		ps.cursorAt = lockedAt
 	}
 }
 

@@ -65,7 +65,8 @@ func (p *prefetchSize) adjust(jobs int, now time.Time) {
 	case jobs <= p.jobs && jobs >= p.jobs/2:
 		p.needed = now
 	case jobs > p.jobs || now.Sub(p.needed) >= shrinkAfter:
-		p.jobs, p.needed = jobs, now
+		p.jobs = jobs
+		p.needed = now
 	}
 }
 
@@ -151,7 +152,8 @@ func (b *claimBatch) divide(use func(ch *channelState, limit int) int) {
 		} else if own == 0 {
 			limit = max(spare, 0) / len(wanting)
 		}
-		if limit = min(limit, ch.share.maxClaimed-ch.claimed); limit > 0 {
+		limit = min(limit, ch.share.maxClaimed-ch.claimed)
+		if limit > 0 {
 			spare -= max(0, use(ch, limit)-own)
 		}
 	}
@@ -323,7 +325,8 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 // nextWake returns when a rate next allows a start, or a partition scan or probe is due. It also reports whether the
 // claimer must keep ticking.
 func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
-	if at = cj.nextStart(now); !at.IsZero() {
+	at = cj.nextStart(now)
+	if !at.IsZero() {
 		signal(cj.rateLimited)
 	}
 	cj.mu.Lock()

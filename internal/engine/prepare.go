@@ -99,7 +99,8 @@ func (e *Engine) runHook(j *Job) bool {
 	began := time.Now()
 	p := e.awaitHook(j)
 	if p.Failure == nil && p.Verdict.Action == presend.Pass {
-		j.Payload, j.rendering = p.Payload, p.Rendering
+		j.Payload = p.Payload
+		j.rendering = p.Rendering
 		if !strings.Contains(j.Warning, p.Warning) {
 			j.Warning = strings.TrimPrefix(j.Warning+"; "+p.Warning, "; ")
 		}
@@ -177,7 +178,8 @@ func (e *Engine) batchable(jobs []*Job) []*Job {
 	if len(jobs) < 2 {
 		return jobs
 	}
-	first, p := jobs[0], jobs[0].provider
+	first := jobs[0]
+	p := jobs[0].provider
 	alone := !p.Batching.Accepts(first)
 	if alone {
 		e.jobs.mu.Lock()

@@ -196,7 +196,8 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 			s.rules.readAt = time.Now()
 		}
 		if added := s.rules.inUse &^ j.Rules; added != 0 {
-			j.Rules, j.checkedAt = j.Rules|added, time.Time{}
+			j.Rules = j.Rules | added
+			j.checkedAt = time.Time{}
 		}
 	}
 }

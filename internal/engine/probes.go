@@ -183,7 +183,8 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 		}
 		own := held[g.provider][g.Scope]
 		if next == nil && len(own) > 0 && ch.fewProbes(own[0].Priority) && cj.canProbeLocked(ch, own[0], now) {
-			next, partitions = g, own
+			next = g
+			partitions = own
 		}
 		return g == next || len(own) == 0
 	})
@@ -264,7 +265,8 @@ func rangeAround(best store.Candidate, candidates []store.Candidate, n int) stor
 
 // assign makes the best of the claimed jobs the probe. The others obey the circuit.
 func (p *probe) assign(ch *channelState, jobs []*Job, now time.Time) {
-	g, usable := p.grant, make(map[uuid.UUID]*Job)
+	g := p.grant
+	usable := make(map[uuid.UUID]*Job)
 	for _, j := range jobs {
 		switch {
 		case j.stopped():
@@ -274,7 +276,8 @@ func (p *probe) assign(ch *channelState, jobs []*Job, now time.Time) {
 			usable[j.ID] = j
 		}
 	}
-	g.stopped, ch.sync.searchAt = len(jobs)-len(usable), now.Add(searchGap)
+	g.stopped = len(jobs) - len(usable)
+	ch.sync.searchAt = now.Add(searchGap)
 	for _, c := range p.ranked {
 		if j := usable[c.ID]; j != nil {
 			j.probe = true

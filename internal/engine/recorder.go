@@ -139,14 +139,16 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		id := o.job.ID
 		token := o.job.Token
 		refused := o.result.Class == ClassMisconfigured
-		ago, lasted := now.Sub(o.job.startedAt), o.ended.Sub(o.job.startedAt)
+		ago := now.Sub(o.job.startedAt)
+		lasted := o.ended.Sub(o.job.startedAt)
 		if o.job.Category != "" && o.job.startedAt.IsZero() {
 			b.Unused.Add(id, token)
 		}
 		b.Webhooks = b.Webhooks || o.mayHaveWebhooks(now)
 		location := o.job.location()
 		if fallback := cmp.Or(o.job.FallbackID, o.job.SharedFallback); fallback != uuid.Nil {
-			b.Fallbacks, location = append(b.Fallbacks, fallback), store.RowLocation{}
+			b.Fallbacks = append(b.Fallbacks, fallback)
+			location = store.RowLocation{}
 		}
 		switch o.kind {
 		case sent:
@@ -284,7 +286,8 @@ func (r *recorder) applyReports(ctx context.Context, batch []outcome) {
 	}
 	for i := range batch {
 		if o := &batch[i]; o.unknown() && evidence[o.job.ID].Proven {
-			o.kind, o.result = sent, Result{Class: ClassSent, ProviderID: evidence[o.job.ID].ProviderID}
+			o.kind = sent
+			o.result = Result{Class: ClassSent, ProviderID: evidence[o.job.ID].ProviderID}
 		}
 	}
 }

@@ -141,7 +141,8 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 	case j.probe:
 		target.Restriction = breaker.Restriction{Slow: target.Slow}
 	case j.newest: // in an open circuit it must be released, because probes would wait behind it
-		target.Restricted, target.Wait = target.Open, target.Wait && !target.Ineffective
+		target.Restricted = target.Open
+		target.Wait = target.Wait && !target.Ineffective
 	default:
 		target.Restricted = target.Restricted || target.provider.capped
 	}
@@ -175,7 +176,8 @@ func (ch *channelState) budget(p *provider, priority int, now time.Time) *breake
 	calls := unlimited
 	if p.capped {
 		callsPerSlot := int(horizon / max(ch.callTime(now), time.Millisecond))
-		free, fast := ch.freeProviderSlots(p, priority, now), 0
+		free := ch.freeProviderSlots(p, priority, now)
+		fast := 0
 		for _, j := range ch.slots {
 			if j.provider == p && !j.slow { // a slow call will not return its slot in time
 				fast++
@@ -276,7 +278,8 @@ func (ch *channelState) checkRouting(j *Job, now time.Time) {
 // restrictedScope returns the scope of the subqueue in which j blocks no other job. It includes a circuit that diverts
 // j from its partition's provider; otherwise j would be claimed for one provider and released for the other in a loop.
 func (ch *channelState) restrictedScope(j *Job, target providerTarget, now time.Time) string {
-	scope, priority := target.Subqueue(j.traits), int(j.Priority)
+	scope := target.Subqueue(j.traits)
+	priority := int(j.Priority)
 	if scope == "" && ch.Route != nil {
 		usual := ch.route(breaker.TraitsOfPartition(j.partition()), j.partition(), priority, now)
 		scope = usual.breaker.Restriction(j.traits, priority, now).Subqueue(j.traits)
@@ -343,7 +346,8 @@ func (ch *channelState) checkRetryAfter(j *Job, now time.Time) {
 	providers, _ := ch.eligible(j.partition(), now)
 	for _, p := range providers { // no grant would choose j, because its partition has a provider
 		if p.waitFor(j, now) == 0 && p.breaker.TakeProbe(j.traits, int(j.Priority), now) {
-			j.probe, j.provider = true, p
+			j.probe = true
+			j.provider = p
 			return
 		}
 	}

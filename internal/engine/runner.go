@@ -149,7 +149,8 @@ func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 			e.jobs.callReturned(j)
 			continue
 		}
-		r, now := results[i], time.Now()
+		r := results[i]
+		now := time.Now()
 		if r.Class != observed.Class || r.Error != observed.Error || (r.Scope != 0 && r.Scope < store.ScopeTenant) {
 			observed, v = r, e.observeCall(j, &r, now)
 		}
@@ -173,7 +174,8 @@ func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Tim
 	if r.Class == ClassSent {
 		return outcome{job: j, kind: sent, result: r, ended: now}
 	}
-	r.CircuitOpen, r.SinceClaim = v.CircuitOpen, now.Sub(j.claimedAt)
+	r.CircuitOpen = v.CircuitOpen
+	r.SinceClaim = now.Sub(j.claimedAt)
 	e.jobs.mu.Lock()
 	failover := j.Provider() != "" && j.channel.reroute(j, &r, now)
 	e.jobs.mu.Unlock()
@@ -193,7 +195,8 @@ func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Tim
 	case !o.decision.Retry:
 		o.kind = finished
 	case r.Refunded:
-		o.kind, o.why = released, "provider "+string(r.Class)
+		o.kind = released
+		o.why = "provider " + string(r.Class)
 	}
 	switch {
 	case failover:

@@ -80,7 +80,8 @@ func (r *rateLimiter) dropExpired(now time.Time) {
 func (r *rateLimiter) use() {
 	s := &r.reservations[0]
 	s.first = s.first.Add(r.gap())
-	if s.n--; s.n == 0 {
+	s.n--
+	if s.n == 0 {
 		r.reservations = r.reservations[1:]
 	}
 }
@@ -234,7 +235,8 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	}
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	chunk, reserved := ch.sendRate.chunk(now), ch.sendRate.reserved()
+	chunk := ch.sendRate.chunk(now)
+	reserved := ch.sendRate.reserved()
 	if ch.stuck() || chunk == 0 {
 		return 0, 0
 	}

@@ -80,7 +80,8 @@ func (ch *channelState) highInUse(now time.Time) bool {
 // fairShare returns how many slots ch may hold while faster channels have a backlog. Without this limit, it would keep
 // every slot that they leave free for a moment between two claims.
 func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int {
-	rivals, needed := 0, 0
+	rivals := 0
+	needed := 0
 	for _, other := range s.channels {
 		if other == ch || other.backlog < priority || other.stuck() {
 			continue
@@ -197,7 +198,8 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 		if best == nil || j.load.busy() < best.load.busy() {
 			best = j
 		}
-		if compared++; best.load.busy() == 0 || compared == maxCompared {
+		compared++
+		if best.load.busy() == 0 || compared == maxCompared {
 			break
 		}
 	}
@@ -281,7 +283,8 @@ func (s *slotPool) take(j *Job, now time.Time) {
 	if j.slow {
 		ch.slow++
 	}
-	if s.active++; s.active == 1 {
+	s.active++
+	if s.active == 1 {
 		signal(s.busy)
 	}
 	ch.sync.startsSinceProbe++
@@ -322,11 +325,13 @@ func (cj *claimedJobs) takeNextLocked(now time.Time) (j *Job, direct bool) {
 	if cj.draining {
 		return nil, false
 	}
-	if j = cj.slots.choose(&cj.memory, now); j == nil {
+	j = cj.slots.choose(&cj.memory, now)
+	if j == nil {
 		return nil, false
 	}
 	cj.takeSlotLocked(j, now)
-	if direct = !j.needsStarterLocked(now); direct {
+	direct = !j.needsStarterLocked(now)
+	if direct {
 		j.beginLocked(now)
 	}
 	return j, direct
@@ -334,7 +339,8 @@ func (cj *claimedJobs) takeNextLocked(now time.Time) (j *Job, direct bool) {
 
 // takeSlotLocked gives a waiting job its provider, its memory and a slot. Its channel goes to the end of the round.
 func (cj *claimedJobs) takeSlotLocked(j *Job, now time.Time) {
-	ch, q := j.channel, j.queue
+	ch := j.channel
+	q := j.queue
 	j.assign(ch.targetOf(j, now).provider)
 	ch.take(j)
 	cj.memory.take(j)
@@ -352,7 +358,8 @@ func (cj *claimedJobs) returnSlotLocked(j *Job) {
 	j.state = ended
 	if call := j.batch; call != nil {
 		call.called = call.called || called
-		if call.active--; call.active > 0 {
+		call.active--
+		if call.active > 0 {
 			return
 		}
 		j = call.jobs[0]
@@ -422,7 +429,8 @@ func (p *provider) wholeCalls(jobs int) int { return ceilDiv(jobs, p.perCall) * 
 // fillBatchLocked forms a batch of j, which has just taken a slot, and the jobs behind it in q. It uses at most half of the
 // capacity that running jobs and free slots leave, so that batches that hang cannot block the claim of a HIGH job.
 func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time) {
-	ch, p := j.channel, j.provider
+	ch := j.channel
+	p := j.provider
 	// A batch would bypass the limits of a restricted destination or recipient, which count calls.
 	restricted := func(j *Job) bool {
 		r := p.breaker.Restriction(j.traits, int(j.Priority), now)

@@ -159,7 +159,8 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 		return s.failed(jobs, err)
 	}
 	free, limited := s.splitByAdmission(jobs)
-	if free, err = s.storeStarts(ctx, free); err != nil {
+	free, err = s.storeStarts(ctx, free)
+	if err != nil {
 		return s.failed(append(free, limited...), err)
 	}
 	s.start(free)
@@ -250,7 +251,8 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	}
 	var lost []*Job
 	for _, j := range fallbacks {
-		if j.FallbackStarted = takeovers[j.ID].MayStart; !j.FallbackStarted {
+		j.FallbackStarted = takeovers[j.ID].MayStart
+		if !j.FallbackStarted {
 			j.verdict = fallback.Stop(takeovers[j.ID], time.Now().Add(time.Duration(s.e.clockOffset.Load())))
 			lost = append(lost, j)
 			s.tenants.refund(j)
@@ -302,7 +304,8 @@ func (s *starter) start(jobs []*Job) {
 	for _, j := range jobs {
 		switch c := j.batch; {
 		case c != nil:
-			if c.calling = append(c.calling, j); len(c.calling) == 1 {
+			c.calling = append(c.calling, j)
+			if len(c.calling) == 1 {
 				s.batches = append(s.batches, c)
 			}
 		case slices.Contains(unready, j):
@@ -319,7 +322,8 @@ func (s *starter) startBatches() {
 	for _, c := range s.batches {
 		now := time.Now()
 		unready := s.unready(c.calling, now)
-		if c.calling = slices.DeleteFunc(c.calling, func(j *Job) bool { return slices.Contains(unready, j) }); len(c.calling) == 0 {
+		c.calling = slices.DeleteFunc(c.calling, func(j *Job) bool { return slices.Contains(unready, j) })
+		if len(c.calling) == 0 {
 			s.enqueue(unready...)
 			continue
 		}

@@ -179,7 +179,8 @@ func (t *statusStats) take() (delta store.Tally, ok bool) {
 	}
 	delay := t.delay.Load()
 	delta = store.Tally{Count: count - t.takenCount, Late: delay - t.takenDelay, MostLate: t.maxDelay.Swap(0)}
-	t.takenCount, t.takenDelay = count, delay
+	t.takenCount = count
+	t.takenDelay = delay
 	return delta, true
 }
 
@@ -218,7 +219,8 @@ func (e *Engine) TakeDeliveryStats() (delta []store.Tally) {
 		all := &e.jobs.byChannel[cc.Channel].stats
 		for status := range all {
 			if t, ok := all[status].take(); ok {
-				t.Channel, t.Status = cc.Channel, int16(status)
+				t.Channel = cc.Channel
+				t.Status = int16(status)
 				delta = append(delta, t)
 			}
 		}

@@ -51,7 +51,8 @@ func (j *Job) admittedEarly(now time.Time) bool {
 
 // admit releases the jobs that their tenants' limits refuse, and returns the rest.
 func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, error) {
-	now, needed := time.Now(), false
+	now := time.Now()
+	needed := false
 	for _, j := range jobs {
 		j.tenantAdmitted = j.tenantAdmitted || j.admittedEarly(now)
 		needed = needed || j.needsTenantAdmission(now)
@@ -62,7 +63,8 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 	err := t.admitOnce(ctx, jobs, time.Now().After(t.busyUntil))
 	if store.IsBusy(err) {
 		t.busyUntil = time.Now().Add(skipLockFor)
-		if err = t.holdBusy(ctx, jobs); err == nil {
+		err = t.holdBusy(ctx, jobs)
+		if err == nil {
 			err = t.admitOnce(ctx, jobs, false)
 		}
 	}
@@ -85,14 +87,16 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 
 // requests returns the jobs that need an admission and are not held, highest priority first.
 func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []tenant.Request) {
-	tenants, now := t.s.e.cfg.Tenants, time.Now()
+	tenants := t.s.e.cfg.Tenants
+	now := time.Now()
 	for _, j := range slices.SortedStableFunc(slices.Values(jobs), byPriorityAndDueTime) {
 		r, needed := tenants.Request(j.Claimed, j.Token, tenants.Of(j.Tenant))
 		if needed && !j.tenantAdmitted && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
 			if tenant.CountsCopies(r.Limits, j.Channel) {
 				r.Copies = tenant.Copies(j.Claimed)
 			}
-			pending, requests = append(pending, j), append(requests, r)
+			pending = append(pending, j)
+			requests = append(requests, r)
 		}
 	}
 	return pending, requests
@@ -100,7 +104,8 @@ func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []ten
 
 // withEarly adds the waiting jobs that will start soon. Their payloads are not final, so their copies cannot be counted.
 func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) ([]*Job, []tenant.Request) {
-	tenants, now := t.s.e.cfg.Tenants, time.Now()
+	tenants := t.s.e.cfg.Tenants
+	now := time.Now()
 	limits := make(map[string]*store.TenantLimits) // a decision needs one version of each tenant's limits
 	for _, r := range requests {
 		limits[r.Tenant] = r.Limits
@@ -116,7 +121,8 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 		r, needed := tenants.Request(j.Claimed, j.Token, limits[j.Tenant])
 		r.Early = true
 		if needed && !tenant.CountsCopies(r.Limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
-			pending, requests = append(pending, j), append(requests, r)
+			pending = append(pending, j)
+			requests = append(requests, r)
 		}
 	}
 	return pending, requests
@@ -125,9 +131,11 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 // decide stores the decisions on requests. It returns the state that it has read, and the local time of that reading.
 func (t *tenantAdmissions) decide(ctx context.Context, requests []tenant.Request) (state *store.TenantState, now time.Time, err error) {
 	if time.Since(t.sinceReset) > fullReadEvery {
-		t.since, t.sinceReset = make(map[store.QuotaKey]time.Time), time.Now()
+		t.since = make(map[store.QuotaKey]time.Time)
+		t.sinceReset = time.Now()
 	}
-	e, state := t.s.e, tenant.StateFor(requests...)
+	e := t.s.e
+	state = tenant.StateFor(requests...)
 	for key, use := range state.Quotas {
 		use.Since = t.since[key]
 	}
@@ -260,7 +268,8 @@ func (t *tenantAdmissions) storeRefunds(ctx context.Context) {
 		return
 	}
 	defer clear(t.refunds)
-	e, state := t.s.e, tenant.StateFor()
+	e := t.s.e
+	state := tenant.StateFor()
 	for token := range t.refunds {
 		state.Rates[token.tenant] = &store.RateBucket{}
 	}

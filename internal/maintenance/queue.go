@@ -116,12 +116,14 @@ func (q Queue) expiry() func(context.Context) time.Duration {
 		if !q.expire(ctx) {
 			return Idle
 		}
-		wait, began := Idle, time.Now()
+		wait := Idle
+		began := time.Now()
 		q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
 			stale, next, err := q.Store.FindStale(ctx, q.Pool, after, 4*batch)
 			after = next
 			if err == nil && stale != nil {
-				if err = q.Store.MarkExpired(ctx, q.Pool, stale); err == nil {
+				err = q.Store.MarkExpired(ctx, q.Pool, stale)
+				if err == nil {
 					wait = q.Every / 100
 				}
 			}
@@ -154,11 +156,13 @@ func (q Queue) sweepWorkers() func(context.Context) time.Duration {
 	return func(ctx context.Context) time.Duration {
 		var overdue bool
 		q.repeat(ctx, "worker.sweep_failed", func(ctx context.Context, _ int) (_ int, err error) {
-			began, previous := time.Now(), time.Duration(0)
+			began := time.Now()
+			previous := time.Duration(0)
 			if !last.IsZero() {
 				previous = began.Sub(last)
 			}
-			if overdue, err = q.Store.SweepFleet(ctx, q.Pool, previous); err == nil {
+			overdue, err = q.Store.SweepFleet(ctx, q.Pool, previous)
+			if err == nil {
 				last = began
 			}
 			return 0, err
@@ -193,7 +197,8 @@ func (q Queue) repeat(ctx context.Context, failure string, statement func(ctx co
 				return nil
 			}
 			rows, err := statement(call, limit)
-			more, limit = rows == limit, min(2*limit, maxBatch)
+			more = rows == limit
+			limit = min(2*limit, maxBatch)
 			return err
 		})
 		if err != nil {

@@ -92,12 +92,14 @@ func (r RequestEvents) Step(ctx context.Context) time.Duration {
 
 // pass begins with a read, so that an idle worker writes nothing. It also returns how long that took.
 func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) {
-	next, began := Idle, time.Now()
+	next = Idle
+	began := time.Now()
 	state, err := r.search(ctx)
 	searched = time.Since(began)
 	for err == nil && state.Waiting && ctx.Err() == nil {
 		var done store.RequestBatch
-		if done, err = r.publish(ctx, state.After); done.Events > 0 {
+		done, err = r.publish(ctx, state.After)
+		if done.Events > 0 {
 			r.Written()
 		}
 		switch {
@@ -106,7 +108,9 @@ func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) 
 		case done.Skipped:
 			next = min(next, lockedRetry)
 		}
-		if state.After, state.Waiting = done.Next, done.Next != uuid.Nil; !state.Waiting && done.Events > 0 {
+		state.After = done.Next
+		state.Waiting = done.Next != uuid.Nil
+		if !state.Waiting && done.Events > 0 {
 			timing.Sleep(ctx, requestPause)
 		}
 	}

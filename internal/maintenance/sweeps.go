@@ -28,7 +28,8 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 		q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
 			done, err := q.Store.SweepGroup(ctx, q.Pool, g)
 			q.Changed(Changes{Resumed: done.Resumed})
-			more, failed = more || done.More, failed || err != nil
+			more = more || done.More
+			failed = failed || err != nil
 			return 0, err
 		})
 	}

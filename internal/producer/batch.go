@@ -38,7 +38,8 @@ func (p *Producer) NewBatch(n int, request func(i int) (store.NewJob, error)) *B
 	b.refused = &Batch{p: p, results: b.results}
 	for i := range n {
 		job, err := request(i)
-		b.results[i].Err, b.replaces = err, b.replaces || job.Replace
+		b.results[i].Err = err
+		b.replaces = b.replaces || job.Replace
 		if err == nil {
 			b.add(job, i)
 		} else if job.Key != "" {
@@ -50,7 +51,8 @@ func (p *Producer) NewBatch(n int, request func(i int) (store.NewJob, error)) *B
 }
 
 func (b *Batch) add(job store.NewJob, index int) {
-	b.jobs, b.indexes = append(b.jobs, job), append(b.indexes, index)
+	b.jobs = append(b.jobs, job)
+	b.indexes = append(b.indexes, index)
 }
 
 // Commit stores the batch in a transaction of its own. A batch that replaces groups needs [Batch.StoreIn].
@@ -140,11 +142,14 @@ func (b *Batch) sortByKey() {
 
 // keep retains the jobs at the given positions, in that order.
 func (b *Batch) keep(positions []int) {
-	jobs, indexes := make([]store.NewJob, len(positions)), make([]int, len(positions))
+	jobs := make([]store.NewJob, len(positions))
+	indexes := make([]int, len(positions))
 	for to, from := range positions {
-		jobs[to], indexes[to] = b.jobs[from], b.indexes[from]
+		jobs[to] = b.jobs[from]
+		indexes[to] = b.indexes[from]
 	}
-	b.jobs, b.indexes = jobs, indexes
+	b.jobs = jobs
+	b.indexes = indexes
 }
 
 // querier returns tx, or the pool if tx is nil.
@@ -236,13 +241,15 @@ func (b *Batch) resolveExisting(ctx context.Context, tx store.Querier) error {
 	}
 	var unused, replayed []int
 	for i := range existing {
-		found, result := &existing[i], &b.results[b.indexes[i]]
+		found := &existing[i]
+		result := &b.results[b.indexes[i]]
 		taken := found.ID != uuid.Nil
 		switch {
 		case taken && !fingerprint.Same(found, &b.jobs[i]):
 			result.Err = b.p.cfg.ErrKeyReused
 		case taken:
-			result.ID, result.Replayed = found.ID, true
+			result.ID = found.ID
+			result.Replayed = true
 			replayed = append(replayed, b.indexes[i])
 		default:
 			unused = append(unused, i)
@@ -311,7 +318,8 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 	if !b.replaces {
 		return nil
 	}
-	first, keep := make(map[store.GroupKey]*Result), make(map[store.GroupKey][]uuid.UUID)
+	first := make(map[store.GroupKey]*Result)
+	keep := make(map[store.GroupKey][]uuid.UUID)
 	for i := range b.results {
 		r := &b.results[i]
 		switch {
@@ -331,7 +339,8 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 	}
 	for _, g := range slices.SortedFunc(maps.Keys(first), lockOrder) {
 		var err error
-		if first[g].Replaced, first[g].InFlight, err = b.p.cfg.Store.ReplaceGroup(ctx, tx, g, keep[g]); err != nil {
+		first[g].Replaced, first[g].InFlight, err = b.p.cfg.Store.ReplaceGroup(ctx, tx, g, keep[g])
+		if err != nil {
 			return err
 		}
 

@@ -85,7 +85,8 @@ func (w *commitWatcher) forget(done []int64) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.open = slices.DeleteFunc(w.open, func(tx watchedTx) bool { return slices.Contains(done, tx.id) || time.Since(tx.since) > watchFor })
-	if w.running = len(w.open) > 0; !w.running {
+	w.running = len(w.open) > 0
+	if !w.running {
 		return 0
 	}
 	return min(max(time.Since(w.open[len(w.open)-1].since), firstCheck), timing.PaceGap)

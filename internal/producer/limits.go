@@ -68,8 +68,10 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 	counted := make(map[[2]string]bool)
 	full := &Batch{p: b.p, results: b.results}
 	for _, i := range unused {
-		job, result := &b.jobs[i], &b.results[b.indexes[i]]
-		l, key := limits[job.Tenant], [2]string{job.Tenant, job.Key}
+		job := &b.jobs[i]
+		result := &b.results[b.indexes[i]]
+		l := limits[job.Tenant]
+		key := [2]string{job.Tenant, job.Key}
 		switch result.Err = b.p.timeError(job, existing[i].Fault, l); {
 		case result.Err != nil:
 			continue
@@ -90,7 +92,8 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 				l.Room--
 			}
 		}
-		job.LimitsChecked, admitted = true, append(admitted, i)
+		job.LimitsChecked = true
+		admitted = append(admitted, i)
 	}
 	b.keep(admitted)
 	if len(full.jobs) == 0 {
@@ -192,7 +195,8 @@ func (b *Batch) unlockBacklogs() {
 func (p *Producer) timeError(job *store.NewJob, fault store.Fault, l *store.SchedulingLimits) error {
 	horizon := p.cfg.Horizon
 	if l != nil {
-		fault, horizon = l.Fault(job), l.Horizon
+		fault = l.Fault(job)
+		horizon = l.Horizon
 	}
 	switch {
 	case fault == store.FaultExpiry:
@@ -207,9 +211,11 @@ func (p *Producer) timeError(job *store.NewJob, fault store.Fault, l *store.Sche
 
 func horizonText(d time.Duration) string {
 	const day = 24 * time.Hour
-	n, unit := d/time.Second, "second"
+	n := d / time.Second
+	unit := "second"
 	if d%day == 0 {
-		n, unit = d/day, "day"
+		n = d / day
+		unit = "day"
 	}
 	if n != 1 {
 		unit += "s"

@@ -171,7 +171,8 @@ func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*c
 	}
 	for i, call := range calls {
 		r := &b.results[i]
-		call.Result, call.Err = *r, r.Err
+		call.Result = *r
+		call.Err = r.Err
 		if err != nil && r.Err == nil && r.New == nil && r.Existing == nil { // some calls may have completed before the error
 			call.Err = err
 			failed = append(failed, call)

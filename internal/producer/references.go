@@ -63,7 +63,8 @@ func (b *Batch) filter(check func(job *store.NewJob, field string) (rejection, e
 		if job.Validate == nil {
 			return nil, nil
 		}
-		if rejection, err = check(job, field); errors.Is(err, content.ErrMissing) {
+		rejection, err = check(job, field)
+		if errors.Is(err, content.ErrMissing) {
 			return b.p.explainMissing(field, err), nil
 		}
 		return rejection, err

@@ -71,10 +71,12 @@ func (c *circuit) start(now time.Time, random func() float64) {
 
 // succeed records a success and reports whether it closed the circuit. active sends are still running.
 func (c *circuit) succeed(now time.Time, active int) (closed bool) {
-	if closed = c.open; closed {
+	closed = c.open
+	if closed {
 		*c = circuit{closedAt: now, rampFrom: active + 1}
 	}
-	c.healthy, c.failed = true, c.failed[:0]
+	c.healthy = true
+	c.failed = c.failed[:0]
 	return closed
 }
 

@@ -71,7 +71,8 @@ func (c *claimer) step(ctx context.Context) bool {
 		return false
 	}
 	allowed, probe, again := c.r.endpoints.room(now)
-	limit, bytes := 0, 0
+	limit := 0
+	bytes := 0
 	if allowed > 0 {
 		limit, bytes, again = c.r.inFlight.room(now, allowed)
 	}
@@ -142,7 +143,8 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 		return nil, err
 	}
 	c.r.counts.claimed.Add(int64(len(rows)))
-	events, arrived := make([]*Event, len(rows)), time.Now()
+	events := make([]*Event, len(rows))
+	arrived := time.Now()
 	for i := range rows {
 		events[i] = &Event{
 			ClaimedEvent: rows[i],

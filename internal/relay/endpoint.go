@@ -271,7 +271,8 @@ func (e *endpoint) update(now store.Endpoint) (before store.Endpoint) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	before = e.stored
-	e.stored, e.confirmedAt = now, time.Now()
+	e.stored = now
+	e.confirmedAt = time.Now()
 	if !now.EnabledAt.Equal(before.EnabledAt) {
 		e.enabledAt = time.Now() // not now.EnabledAt, which is by the database's clock
 		e.circuit = circuit{}

@@ -75,7 +75,8 @@ func (p *endpoints) room(now time.Time) (events int, probe bool, again time.Time
 	if ep == nil {
 		return p.capacity.slots, false, time.Time{}
 	}
-	if events, probe, again = ep.room(now); events < p.capacity.slots {
+	events, probe, again = ep.room(now)
+	if events < p.capacity.slots {
 		events -= p.r.inFlight.running() - int(p.capacity.taken.Load()) // claimed events that are about to start
 	}
 	return max(events, 0), probe, again
@@ -264,7 +265,8 @@ func (p *endpoints) track(events []*Event, sent time.Time) {
 		if e.Delivery.Endpoint == nil {
 			continue
 		}
-		info, state := p.r.cfg.Endpoint(e), e.Delivery.Endpoint.Health()
+		info := p.r.cfg.Endpoint(e)
+		state := e.Delivery.Endpoint.Health()
 		if ep := p.lookUp(info); ep == nil {
 			p.add(info, state)
 		} else if ep.claimed(state, sent) {

@@ -190,7 +190,8 @@ func (f *inFlight) recordsOutcome(e *Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	e.outcomeKnown = true
-	if f.active--; f.active == 0 && f.idled != nil {
+	f.active--
+	if f.active == 0 && f.idled != nil {
 		close(f.idled)
 		f.idled = nil
 	}
@@ -283,11 +284,13 @@ func (f *inFlight) pause(now time.Time, longest time.Duration, random float64) t
 	if now.Before(f.pausedUntil) {
 		return 0
 	}
-	if f.pauses++; f.pauses == 1 {
+	f.pauses++
+	if f.pauses == 1 {
 		f.firstPauseAt = now
 	}
 	pause := timing.BackoffTo(longest, f.pauses, random)
-	f.pausedUntil, f.want = now.Add(pause), true
+	f.pausedUntil = now.Add(pause)
+	f.want = true
 	return pause
 }
 
@@ -298,7 +301,8 @@ func (f *inFlight) resume(started time.Time) bool {
 		f.mu.Unlock()
 		return false
 	}
-	f.pauses, f.pausedUntil = 0, time.Time{}
+	f.pauses = 0
+	f.pausedUntil = time.Time{}
 	f.mu.Unlock()
 	f.requestClaim()
 	return true

@@ -77,7 +77,8 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 	var b store.EventBatch
 	for i := range batch {
 		o := &batch[i]
-		id, token := o.event.ID, o.event.token
+		id := o.event.ID
+		token := o.event.token
 		switch o.kind {
 		case published:
 			b.Published.Add(id, token)

@@ -144,7 +144,8 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	defer endSends(nil)
 	calls, endCalls := context.WithCancel(context.WithoutCancel(ctx))
 	defer endCalls()
-	r.sends, r.calls = sends, calls
+	r.sends = sends
+	r.calls = calls
 	lateCtx, stopLate := context.WithCancel(context.WithoutCancel(ctx)) // for loops that must outlive the sends
 	defer stopLate()
 	var lateLoops, intake, periodic errgroup.Group

@@ -174,7 +174,8 @@ func (r *Relay) decide(e *Event, result Result) {
 
 // countFailure decides whether a failed event waits for its next attempt or is parked.
 func (r *Relay) countFailure(e *Event, ep *endpoint, result Result) outcome {
-	failures, limit := int(e.Failures)+1, r.maxAttempts(ep)
+	failures := int(e.Failures) + 1
+	limit := r.maxAttempts(ep)
 	o := outcome{event: e, kind: failed, result: result}
 	var to Endpoint
 	if ep != nil {

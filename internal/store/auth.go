@@ -149,7 +149,8 @@ func (s *APIKeys) Replace(ctx context.Context, pool *pgxpool.Pool, name string, 
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.lock)
 		b.Queue(s.replace, text(name), hash, micros(grace)).Query(func(rows pgx.Rows) error {
-			if found = rows.Next(); !found {
+			found = rows.Next()
+			if !found {
 				return rows.Err()
 			}
 			return rows.Scan(&made.Tenant, &made.Scopes, timeScanner{&made.ExpiresAt}, timeScanner{&oldUntil})
@@ -216,7 +217,8 @@ func (s *ConsoleSessions) Secret(ctx context.Context) (secret []byte, err error)
 			return err
 		})
 	}
-	if err = pipeline(ctx, s.pool, beginReadSQL, prelude{}, read); err != nil || secret != nil {
+	err = pipeline(ctx, s.pool, beginReadSQL, prelude{}, read)
+	if err != nil || secret != nil {
 		return secret, err
 	}
 	offered := make([]byte, 32)

@@ -222,7 +222,8 @@ func (c *Choice) readScan(row pgx.Row) (found scanResult, err error) {
 
 // CountChosen counts matching jobs within a time limit. more reports whether the count is incomplete.
 func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, within time.Duration) (total RedriveCount, more bool, err error) {
-	began, after := time.Now(), uuid.Nil
+	began := time.Now()
+	after := uuid.Nil
 	for entries := searchBatch; time.Since(began) < within; {
 		var found scanResult
 		sql, args := s.chosen(c, time.Time{}, after, entries)
@@ -333,7 +334,8 @@ func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUI
 		if err != nil {
 			return err
 		}
-		step.Taken, r.room = true, room
+		step.Taken = true
+		r.room = room
 		return s.stepRedrive(ctx, q, &step, limit)
 	})
 	return step, err
@@ -346,14 +348,17 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		return err
 	}
 	matched := len(found.chosen)
-	if found.chosen, err = s.unblocked(ctx, q, r, found.chosen); err != nil {
+	found.chosen, err = s.unblocked(ctx, q, r, found.chosen)
+	if err != nil {
 		return err
 	}
 	blocked := len(found.chosen) < matched
-	passed, atEnd := found.last, found.n < limit
+	passed := found.last
+	atEnd := found.n < limit
 	if len(found.chosen) > r.room {
 		found.chosen = found.chosen[:r.room]
-		passed, atEnd = found.chosen[r.room-1], false
+		passed = found.chosen[r.room-1]
+		atEnd = false
 	}
 	missed := r.missed || blocked
 	var next pgtype.Timestamptz
@@ -371,7 +376,8 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 	}
 	again := atEnd && missed
 	if again {
-		passed, missed = uuid.Nil, false
+		passed = uuid.Nil
+		missed = false
 	}
 	step.Ended = atEnd && !again
 	wait := again || blocked && step.Redriven == 0
@@ -385,7 +391,8 @@ func (s *Store) nextMatches(ctx context.Context, q Querier, r *Redrive, limit in
 	for range maxScansPerStep {
 		sql, args := s.chosen(&r.Choice, r.StartedAt, found.last, limit)
 		last := found.last
-		if found, err = r.readScan(q.QueryRow(ctx, sql, args...)); err != nil {
+		found, err = r.readScan(q.QueryRow(ctx, sql, args...))
+		if err != nil {
 			return found, err
 		}
 		if found.n == 0 {

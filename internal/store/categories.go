@@ -315,7 +315,8 @@ func (s *Store) queueUsageRead(b *pgx.Batch, c *UsageCheck) {
 		c.Found, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (u Usage, err error) {
 			var job, key pgtype.UUID
 			err = row.Scan(&job, &key, &u.Channel, timeScanner{&u.At})
-			u.JobID, u.Key = job.Bytes, key.Bytes
+			u.JobID = job.Bytes
+			u.Key = key.Bytes
 			return u, err
 		})
 		return err

@@ -199,9 +199,11 @@ func (s *Store) PausedChannels(ctx context.Context, q Querier) ([]string, error)
 
 // SetPaused pauses or resumes a channel. It is idempotent, but every call is audited.
 func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused bool, by By) error {
-	sql, what := s.sql(resumeSQL), "resume"
+	sql := s.sql(resumeSQL)
+	what := "resume"
 	if paused {
-		sql, what = s.sql(pauseSQL), "pause"
+		sql = s.sql(pauseSQL)
+		what = "pause"
 	}
 	if _, err := q.Exec(ctx, sql, channel); err != nil {
 		return err
@@ -241,15 +243,18 @@ type Starts struct {
 
 // ReserveStarts reserves all the starts or none, and returns the time until the first.
 func (s *Store) ReserveStarts(ctx context.Context, pool *pgxpool.Pool, want Starts) (first time.Duration, ok bool, err error) {
-	sql, args := s.sql(reserveStartsSQL), []any{want.Channel, micros(time.Duration(want.N) * want.Gap), micros(want.Within)}
+	sql := s.sql(reserveStartsSQL)
+	args := []any{want.Channel, micros(time.Duration(want.N) * want.Gap), micros(want.Within)}
 	if want.Provider != "" {
-		sql, args = s.sql(reserveProviderStartsSQL), append(args, want.Provider)
+		sql = s.sql(reserveProviderStartsSQL)
+		args = append(args, want.Provider)
 	}
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			var in int64
 			err := row.Scan(&in)
-			first, ok = max(0, fromMicros(in)), true
+			first = max(0, fromMicros(in))
+			ok = true
 			return err
 		})
 	})

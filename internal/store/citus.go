@@ -114,10 +114,12 @@ func routeNestedInserts(text string) string {
 	alias := m[3]
 	given := m[4]
 	overriding := m[5]
-	columns, defaults := strings.Fields(strings.ReplaceAll(given, ",", " ")), ""
+	columns := strings.Fields(strings.ReplaceAll(given, ",", " "))
+	defaults := ""
 	for _, d := range computedDefaults[table] {
 		if !slices.Contains(columns, d.column) {
-			columns, defaults = append(columns, d.column), defaults+", "+d.call
+			columns = append(columns, d.column)
+			defaults = defaults + ", " + d.call
 		}
 	}
 	end := queryEnd(after)

@@ -351,7 +351,8 @@ func claimArgs(by Claimant, lanes []Lane) []any {
 	var ranges []Range
 	for i, l := range lanes {
 		for _, r := range l.Ranges {
-			laneNumbers, ranges = append(laneNumbers, i+1), append(ranges, r)
+			laneNumbers = append(laneNumbers, i+1)
+			ranges = append(ranges, r)
 		}
 	}
 	args := []any{
@@ -515,9 +516,11 @@ func (s *Store) claimText(ctx context.Context, pool *pgxpool.Pool, partitions bo
 			return "", err
 		}
 	}
-	byLocation, byID := claimSQL, claimByIDSQL
+	byLocation := claimSQL
+	byID := claimByIDSQL
 	if partitions {
-		byLocation, byID = claimPartitionsSQL, claimPartitionsByIDSQL
+		byLocation = claimPartitionsSQL
+		byID = claimPartitionsByIDSQL
 	}
 	if CTIDMode(s.ctidMode.Load()) == CTIDOff {
 		return s.sql(byID), nil

@@ -14,7 +14,8 @@ import (
 // heap individually, and pgtype types, which work in every query mode. Batch statements unnest columns in the select
 // list, because FROM unnest(…) would materialize each one first.
 func column[Item, Value any](items []Item, value func(*Item) Value) pgtype.FlatArray[*Value] {
-	values, pointers := make([]Value, len(items)), make(pgtype.FlatArray[*Value], len(items))
+	values := make([]Value, len(items))
+	pointers := make(pgtype.FlatArray[*Value], len(items))
 	for i := range items {
 		values[i] = value(&items[i])
 		pointers[i] = &values[i]

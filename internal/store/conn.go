@@ -43,7 +43,8 @@ const connStateKey = "notifyq: life"
 // for another 15 s, and a worker's pool has only two or three. MonitorPool also captures the server's warnings about commits.
 func MonitorPool(cfg *pgxpool.Config) {
 	pool := &poolState{most: cfg.MaxConns, closes: cfg.BeforeClose}
-	connected, noted := cfg.AfterConnect, cfg.ConnConfig.OnNotice
+	connected := cfg.AfterConnect
+	noted := cfg.ConnConfig.OnNotice
 	if cfg.ShouldPing == nil {
 		cfg.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool {
 			return ctx.Value(checksOwnConn{}) == nil && p.IdleDuration > pingAfterIdle // pgx's default, for direct users of the pool
@@ -345,7 +346,8 @@ func (p *WALProbe) Written(ctx context.Context, q Querier) (lsn pgtype.Int8, err
 	if time.Now().Before(p.writtenAt) {
 		return lsn, nil
 	}
-	if err = q.QueryRow(ctx, writtenSQL).Scan(&lsn); unsupported(err) {
+	err = q.QueryRow(ctx, writtenSQL).Scan(&lsn)
+	if unsupported(err) {
 		p.writtenAt = time.Now().Add(unsupportedFor)
 	}
 	return lsn, err
@@ -366,7 +368,8 @@ func (p *WALProbe) Replayed(ctx context.Context, q Querier) (r Replayed, err err
 		if i < len(replayedSQL)-1 && time.Now().Before(p.replayedAt[i]) {
 			continue
 		}
-		if err = q.QueryRow(ctx, sql).Scan(&r.LSN, &r.Standby, &since); Code(err) == "" {
+		err = q.QueryRow(ctx, sql).Scan(&r.LSN, &r.Standby, &since)
+		if Code(err) == "" {
 			break
 		}
 		if unsupported(err) {

@@ -91,7 +91,8 @@ func (s *Store) KeepPastOptOuts(ctx context.Context, q Querier, tenant string, r
 // IsOptOutOf reports whether an entry of a contact's address is that user's own choice, and when they last made it. Entries
 // and repeats from until on are another owner's. until is zero if there is none.
 func (e *Suppression) IsOptOutOf(ref uuid.UUID, tenant, channel string, until time.Time) (at time.Time, ok bool) {
-	if at = e.CreatedAt; e.repeatedAt.After(at) && (until.IsZero() || e.repeatedAt.Before(until)) {
+	at = e.CreatedAt
+	if e.repeatedAt.After(at) && (until.IsZero() || e.repeatedAt.Before(until)) {
 		at = e.repeatedAt
 	}
 	return at, e.Reason == SuppressUnsubscribe && e.Channel == channel && (e.Tenant == tenant || e.AllTenants) &&
@@ -153,8 +154,10 @@ func (s *Store) keepOptOuts(
 		for _, e := range entries[o.Address] {
 			at, ok := e.IsOptOutOf(o.Ref, o.Tenant, o.Channel, o.Until.Time)
 			if ok && (selects == nil || selects(o.Ref, &e)) && e.ExpiresAt.IsZero() { // a preference cannot expire
-				refs, categories = append(refs, o.Ref.String()), append(categories, strings.ToLower(e.Category))
-				channels, times = append(channels, o.Channel), append(times, at.UTC().Format(time.RFC3339Nano))
+				refs = append(refs, o.Ref.String())
+				categories = append(categories, strings.ToLower(e.Category))
+				channels = append(channels, o.Channel)
+				times = append(times, at.UTC().Format(time.RFC3339Nano))
 			}
 		}
 	}

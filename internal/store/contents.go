@@ -78,7 +78,8 @@ func distinct(hashes []string) []string {
 // LoadContents adds a claimed job's contents to found. It does not read those that found already has, but removes them if they
 // are no longer stored.
 func (s *Store) LoadContents(ctx context.Context, pool *pgxpool.Pool, tenant string, hashes []string, found content.Set) error {
-	known, stored := slices.Collect(maps.Keys(found)), map[string]int{}
+	known := slices.Collect(maps.Keys(found))
+	stored := map[string]int{}
 	missing := slices.DeleteFunc(distinct(hashes), func(hash string) bool { return found[hash] != nil })
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		if len(known) > 0 {
@@ -208,7 +209,8 @@ func (s *Store) addContents(ctx context.Context, tx Querier, jobs []NewJob) (add
 			return nil, content.ErrMissing
 		default:
 			c.id = uuid.New()
-			rows, added[hash] = append(rows, c), c.id
+			rows = append(rows, c)
+			added[hash] = c.id
 		}
 	}
 	if len(rows) > 0 {
@@ -249,7 +251,8 @@ func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, res
 	var payloads []json.RawMessage
 	for i, index := range resultIndexes {
 		if id := inserted[index].ID; jobs[i].Sensitive && id != uuid.Nil {
-			ids, payloads = append(ids, id), append(payloads, jobs[i].Payload)
+			ids = append(ids, id)
+			payloads = append(payloads, jobs[i].Payload)
 		}
 	}
 	if len(ids) > 0 {

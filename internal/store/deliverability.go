@@ -147,7 +147,8 @@ func (p *DeliveryPage) add(row pgx.CollectableRow) error {
 		clear(counts) // pgx skips nil destinations
 	}
 	err := row.Scan(append([]any{&p.Last.Tenant, &last, &lastMatch}, counts...)...)
-	p.Last.ID, p.More = last.Bytes, last.Valid
+	p.Last.ID = last.Bytes
+	p.More = last.Valid
 	if lastMatch.Valid {
 		p.lastMatch = lastMatch.Bytes
 	}
@@ -352,12 +353,14 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 		return nil, err
 	}
 	entries := min(reputationReads/len(all), maxReputationReads) / 2
-	older, newer := make([]DeliveryPage, len(all)), make([]DeliveryPage, len(all))
+	older := make([]DeliveryPage, len(all))
+	newer := make([]DeliveryPage, len(all))
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		for i := range all {
 			from := DeliveryCursor{ID: all[i].lastJob} // both scans exclude their start, so move it off the job
 			binary.BigEndian.PutUint64(from.ID[8:], binary.BigEndian.Uint64(from.ID[8:])+1)
-			older[i].Counts, newer[i].Counts = map[Source]DeliveryCounts{}, map[Source]DeliveryCounts{}
+			older[i].Counts = map[Source]DeliveryCounts{}
+			newer[i].Counts = map[Source]DeliveryCounts{}
 			each(b, s.sql(all[i].scan().older), all[i].args(from, entries), older[i].add)
 			each(b, s.sql(all[i].scan().newer), all[i].args(from, entries), newer[i].add)
 		}

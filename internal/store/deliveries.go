@@ -187,7 +187,8 @@ func (s *Store) ClaimDeliveries(ctx context.Context, pool *pgxpool.Pool, by Clai
 	}
 	for i := range events {
 		e := &events[i]
-		if e.Delivery.Endpoint = endpoints[e.Delivery.endpointID]; e.Delivery.Endpoint != nil {
+		e.Delivery.Endpoint = endpoints[e.Delivery.endpointID]
+		if e.Delivery.Endpoint != nil {
 			e.Tenant = e.Delivery.Endpoint.Tenant
 		}
 		e.Body = e.appendTo(e.Body)
@@ -281,9 +282,11 @@ var loggedDeliverySQL = register(selectDeliveriesSQL+`
 
 // DeliveryLog returns the matching deliveries, newest first.
 func (s *Store) DeliveryLog(ctx context.Context, q Querier, f DeliveryFilter) ([]LoggedDelivery, error) {
-	st, args := deliveryLogSQL, []any{f.Endpoint, f.States, lowAt(Cursor{At: f.Since}), f.Before.At, pgUUID(f.Before.ID), f.Limit}
+	st := deliveryLogSQL
+	args := []any{f.Endpoint, f.States, lowAt(Cursor{At: f.Since}), f.Before.At, pgUUID(f.Before.ID), f.Limit}
 	if f.EventID != uuid.Nil {
-		st, args[5] = loggedDeliverySQL, pgUUID(f.EventID)
+		st = loggedDeliverySQL
+		args[5] = pgUUID(f.EventID)
 	}
 	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (d LoggedDelivery, err error) {
 		err = row.Scan(&d.ID, &d.EventID, &d.JobID, &d.Topic, &d.State, &d.Failures, &d.ParkedReason, &d.LastError,

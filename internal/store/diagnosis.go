@@ -115,9 +115,11 @@ select e.id, e.published_at, e.parked_at, e.next_attempt_at, e.failure_count, co
 // Situation reads a job and the state that explains it. ok is false if the job does not exist or belongs to another
 // tenant. If tenant is set, only that tenant's jobs count as ahead.
 func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (at Situation, ok bool, err error) {
-	sql, args := s.sql(situationSQL), []any{pgUUID(id), AheadCap + 1}
+	sql := s.sql(situationSQL)
+	args := []any{pgUUID(id), AheadCap + 1}
 	if tenant != nil {
-		sql, at.ForTenant = s.sql(situationForTenantSQL), true
+		sql = s.sql(situationForTenantSQL)
+		at.ForTenant = true
 	}
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {

@@ -427,7 +427,8 @@ func (s *Store) insertDigests(ctx context.Context, tx Querier, digests []*NewDig
 		return nil
 	}
 
-	jobs, indexes := make([]NewJob, len(digests)), make([]int, len(digests))
+	jobs := make([]NewJob, len(digests))
+	indexes := make([]int, len(digests))
 	for i, d := range digests {
 		jobs[i], indexes[i] = d.Job, i // their keys are random, so they need no order
 	}
@@ -437,7 +438,8 @@ func (s *Store) insertDigests(ctx context.Context, tx Querier, digests []*NewDig
 	}
 	var items, owners []uuid.UUID
 	for i, d := range digests {
-		if d.ID = inserted[i].ID; d.ID != uuid.Nil {
+		d.ID = inserted[i].ID
+		if d.ID != uuid.Nil {
 			items, owners = append(items, d.Items...), append(owners, slices.Repeat([]uuid.UUID{d.ID}, len(d.Items))...)
 		}
 	}
@@ -509,14 +511,16 @@ func (s *Store) placeDigests(ctx context.Context, tx Querier, digests []*NewDige
 	var use []Usage
 	for _, d := range digests {
 		if !d.Due.IsZero() {
-			moved, due = append(moved, d.ID), append(due, d.Due)
+			moved = append(moved, d.ID)
+			due = append(due, d.Due)
 		}
 		if d.Reserve != nil {
 			d.Reserve.JobID = d.ID
 			reserve = append(reserve, *d.Reserve)
 		}
 		if d.Use != nil {
-			d.Use.JobID, d.Use.Token = d.ID, d.ID
+			d.Use.JobID = d.ID
+			d.Use.Token = d.ID
 			use = append(use, *d.Use)
 		}
 	}

@@ -105,7 +105,8 @@ func (e ending) ctes() string {
 			continue
 		}
 		if columnReference.MatchString(value) {
-			returned, value = append(returned, value+" as "+c.name), c.name
+			returned = append(returned, value+" as "+c.name)
+			value = c.name
 		}
 		names = append(names, c.name)
 		values = append(values, value)
@@ -117,7 +118,8 @@ func (e ending) ctes() string {
 	if e.returning != "" {
 		returned = append(returned, e.returning)
 	}
-	template, onConflict := endTemplate, ""
+	template := endTemplate
+	onConflict := ""
 	if e.freeSlot != "" {
 		template += endSlotTemplate
 	}

@@ -145,7 +145,8 @@ func (e *Erasure) recipientsOf(keys []string) (recipients []string) {
 // note remembers a job that is being erased, and returns its masked idempotency key.
 func (e *Erasure) note(key, recipient, recipientKey, user string) string {
 	if e.masks == nil {
-		e.masks, e.keys = map[string]func(string) string{}, map[string][]string{}
+		e.masks = map[string]func(string) string{}
+		e.keys = map[string][]string{}
 	}
 	if recipient != "" && !slices.Contains(e.keys[recipientKey], recipient) { // an erasure by 0.3.0 leaves only the user
 		e.keys[recipientKey] = append(e.keys[recipientKey], recipient)
@@ -221,7 +222,8 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if err != nil {
 		return 0, last, err
 	}
-	if err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids, maskedKeys).Scan(&n); err == nil {
+	err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids, maskedKeys).Scan(&n)
+	if err == nil {
 		_, err = s.deleteUnused(ctx, q, hashes, true)
 	}
 	return n, ids[len(ids)-1].Bytes, err

@@ -124,7 +124,8 @@ func (s *Store) PublishJobEvents(ctx context.Context, tx Querier, events []Detai
 	if err := s.fanOutEvents(ctx, tx, events); err != nil {
 		return err
 	}
-	if events = slices.DeleteFunc(events, func(e DetailedEvent) bool { return !e.Outbox }); len(events) == 0 {
+	events = slices.DeleteFunc(events, func(e DetailedEvent) bool { return !e.Outbox })
+	if len(events) == 0 {
 		return nil
 	}
 	_, err := tx.Exec(ctx, s.sql(publishDetailedSQL), hashedEventArgs(events)...)

@@ -125,7 +125,8 @@ select n.tenant, n.category, coalesce(`+expireAfterSQL+`, 0) from unnest({arrays
 func (s *Store) ExpireAfters(ctx context.Context, q Querier, keys []PolicyKey) (map[PolicyKey]time.Duration, error) {
 	found := make(map[PolicyKey]time.Duration)
 	return found, query(ctx, q, s.sql(expireAftersSQL), policyKeyColumns.args(keys), func(rows pgx.Rows) error {
-		key, seconds := PolicyKey{Override: true}, int64(0)
+		key := PolicyKey{Override: true}
+		seconds := int64(0)
 		_, err := pgx.ForEachRow(rows, []any{&key.Tenant, &key.Category, &seconds}, func() error {
 			found[key] = time.Duration(seconds) * time.Second
 			return nil

@@ -156,9 +156,11 @@ type ListedGroup struct {
 // ListGroups returns the groups of a tenant or of AllTenants whose names have a prefix, ordered by name and tenant. after is
 // the last group of the previous page, or zero.
 func (s *Store) ListGroups(ctx context.Context, pool *pgxpool.Pool, tenant, prefix string, after GroupKey, limit int) ([]ListedGroup, error) {
-	st, from := listTenantGroupsSQL, GroupKey{Name: after.Name + "\x01"}
+	st := listTenantGroupsSQL
+	from := GroupKey{Name: after.Name + "\x01"}
 	if tenant == AllTenants {
-		st, from = listGroupsSQL, GroupKey{Name: after.Name, Tenant: after.Tenant + "\x01"}
+		st = listGroupsSQL
+		from = GroupKey{Name: after.Name, Tenant: after.Tenant + "\x01"}
 	}
 	if after.Name < prefix {
 		from = GroupKey{Name: prefix}

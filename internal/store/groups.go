@@ -325,9 +325,11 @@ select count(*), count(*) filter (where j.status = {pending}), count(*) filter (
   from ({jobs}) j`
 
 func registerGroupProgress(jobs string, allTenants bool) statement {
-	row, member := `g.tenant = $1`, `n.tenant = $1`
+	row := `g.tenant = $1`
+	member := `n.tenant = $1`
 	if allTenants {
-		row, member = `g.sweep_after is not null`, `$1::text is not null`
+		row = `g.sweep_after is not null`
+		member = `$1::text is not null`
 	}
 	return register(groupProgressTemplate, "{jobs}", jobs,
 		"{group}", `from @groups g where {row} and g.name = $2`,
@@ -395,7 +397,8 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 		err = lookUp(allTenantsProgressSQL, math.MaxInt64)
 		return p, err
 	}
-	if err = lookUp(groupProgressSQL, denseFrom); err != nil || members < denseFrom {
+	err = lookUp(groupProgressSQL, denseFrom)
+	if err != nil || members < denseFrom {
 		return p, err
 	}
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {

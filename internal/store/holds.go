@@ -173,7 +173,8 @@ func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel strin
 		}
 		b.Queue(s.sql(summarizeHoldsSQL), channel)
 		each(b, s.sql(openCircuitsSQL), []any{channel, c.Provider}, func(row pgx.CollectableRow) error {
-			h, probeIn := Hold{Open: true}, int64(0)
+			h := Hold{Open: true}
+			probeIn := int64(0)
 			err := row.Scan(&h.Kind, &h.Tenant, &h.Destination, &h.Recipient, &h.Wide, &h.Cooldowns, &probeIn)
 			h.ProbeIn = fromMicros(probeIn)
 			open = append(open, h)

@@ -65,7 +65,8 @@ func SplitScope(suffixed string) (scope string, h Hooks) {
 	if found {
 		h |= HookPrepare
 	}
-	if scope, found = strings.CutSuffix(scope, resolveSuffix); found {
+	scope, found = strings.CutSuffix(scope, resolveSuffix)
+	if found {
 		h |= HookResolve
 	}
 	return scope, h

@@ -132,8 +132,10 @@ func jobsTo(tenant *string, tenantParameter, keyParameter string) indexScan {
 		shared:  tenant != nil,
 	}
 	if hasName(tenant) {
-		w.columns, w.values = []string{"tenant", "recipient_key"}, []string{tenantParameter, keyParameter}
-		w.only, w.shared = append(w.only, "tenant <> ''"), false
+		w.columns = []string{"tenant", "recipient_key"}
+		w.values = []string{tenantParameter, keyParameter}
+		w.only = append(w.only, "tenant <> ''")
+		w.shared = false
 	}
 	return w
 }
@@ -157,7 +159,8 @@ func endedAs(tenant *string, tenantParameter, statusParameter string) indexScan 
 		only:    []string{"status <> {sent}"},
 	}
 	if tenant != nil {
-		w.columns, w.values = []string{"tenant", "status"}, []string{tenantParameter, statusParameter}
+		w.columns = []string{"tenant", "status"}
+		w.values = []string{tenantParameter, statusParameter}
 	}
 	return w
 }

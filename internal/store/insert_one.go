@@ -40,7 +40,8 @@ type insertKind struct{ tenant, hasOptions bool }
 var insertOneSQL = func() map[insertKind]statement {
 	all := make(map[insertKind]statement)
 	for _, kind := range []insertKind{{false, false}, {true, false}, {false, true}, {true, true}} {
-		c, limits := newJobColumns, ""
+		c := newJobColumns
+		limits := ""
 		parts := []string{"{materialized}", "not materialized", "{subqueue}", "$5::text", "{its subqueue}", "''", "{options}", "", "{window}", ""}
 		if kind.tenant {
 			limits = ` and ($4::boolean or ` + withinLimitsSQL + `)`
@@ -67,7 +68,8 @@ func (s *Store) InsertChecksLimits(jobs []NewJob) bool {
 
 func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index int) ([]Inserted, error) {
 	out := make([]Inserted, index+1)
-	in, subqueue := &out[index], ""
+	in := &out[index]
+	subqueue := ""
 	sql, args := s.insertOneStatement(jobs, index)
 	return out, query(ctx, q, sql, args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&in.ID), &in.CreatedAt, &subqueue, &in.Transaction}, func() error {
@@ -80,7 +82,8 @@ func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index i
 }
 
 func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args []any) {
-	j, c := &jobs[0], newJobColumns
+	j := &jobs[0]
+	c := newJobColumns
 	if j.HasOptions() {
 		c = jobWithOptionsColumns
 	}
@@ -122,9 +125,11 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	var in Inserted
 	var subqueue string
 	var iso bool
-	before, args := beforeGroupValuesSQL, []any{j.Tenant, j.Group}
+	before := beforeGroupValuesSQL
+	args := []any{j.Tenant, j.Group}
 	if known := s.largeGroups.subqueue(j); known.Valid {
-		before, args = beforeValuesSQL, []any{known}
+		before = beforeValuesSQL
+		args = []any{known}
 	}
 	err := query(ctx, q, s.sql(before), args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, []any{&in.CreatedAt, &subqueue, &iso, &in.Transaction}, func() error { return nil })
@@ -143,12 +148,15 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	in.setTimes(j)
 	in.ID = FirstIDAt(in.CreatedAt)
 	_, _ = hex.Decode(in.ID[8:], []byte(newIDTail(index))) // it is valid
-	sql, c := jobValuesSQL, newJobColumns
+	sql := jobValuesSQL
+	c := newJobColumns
 	if j.HasOptions() {
-		sql, c = jobWithOptionsValuesSQL, jobWithOptionsColumns
+		sql = jobWithOptionsValuesSQL
+		c = jobWithOptionsColumns
 	}
 	stored, err := collect(ctx, q, s.sql(sql), c.scalarArgs(j, pgUUID(in.ID), in.ScheduledAt, in.CreatedAt), pgx.RowTo[int])
-	inserted, interrupted := len(stored) > 0, err != nil && ctx.Err() != nil && Code(err) == ""
+	inserted := len(stored) > 0
+	interrupted := err != nil && ctx.Err() != nil && Code(err) == ""
 	// A cancellation between the two inserts would leave half a job in a transaction that can still commit.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
@@ -194,7 +202,8 @@ func (g *largeGroups) subqueue(j *NewJob) pgtype.Text {
 }
 
 func (g *largeGroups) note(j *NewJob, subqueue string) {
-	if subqueue, _ = SplitScope(subqueue); subqueue == "" {
+	subqueue, _ = SplitScope(subqueue)
+	if subqueue == "" {
 		return
 	}
 	g.mu.Lock()
@@ -218,7 +227,8 @@ func (s *Store) EndedTransactions(ctx context.Context, pool *pgxpool.Pool, ids [
 		var id int64
 		var committed bool
 		_, err := pgx.ForEachRow(rows, []any{&id, &committed}, func() error {
-			ended, anyCommitted = append(ended, id), anyCommitted || committed
+			ended = append(ended, id)
+			anyCommitted = anyCommitted || committed
 			return nil
 		})
 		return err

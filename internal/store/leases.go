@@ -24,7 +24,8 @@ type Claim struct{ ID, Token uuid.UUID }
 
 // Add appends one claim.
 func (c *Claims) Add(id, token uuid.UUID) {
-	c.IDs, c.Tokens = append(c.IDs, id), append(c.Tokens, token)
+	c.IDs = append(c.IDs, id)
+	c.Tokens = append(c.Tokens, token)
 }
 
 // Renewed holds the claims whose leases were extended.

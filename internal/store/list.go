@@ -75,13 +75,15 @@ func (f Filter) parts() (parts []Filter) {
 	case len(f.RecipientKeys)+len(f.Addresses)+len(f.Found)+len(f.FoundUsers) > 0:
 		for _, user := range f.FoundUsers {
 			if part := f; f.User == "" || f.User == user.ID {
-				part.Tenant, part.User = &user.Tenant, user.ID
+				part.Tenant = &user.Tenant
+				part.User = user.ID
 				parts = append(parts, part)
 			}
 		}
 		for i, key := range slices.Concat(f.RecipientKeys, f.Addresses) {
 			part := f
-			part.RecipientKey, part.byAddress = &key.Key, i >= len(f.RecipientKeys)
+			part.RecipientKey = &key.Key
+			part.byAddress = i >= len(f.RecipientKeys)
 			if key.Channel != "" {
 				part.Channel = &key.Channel
 			}
@@ -229,19 +231,25 @@ func (f Filter) indexScan() (w indexScan, exact bool) {
 	const tenant, recipient, status, group, user = "$4", "$5", "$6", "$10", "$13"
 	switch {
 	case f.byAddress:
-		w, exact = jobsAt(f.Tenant, tenant, recipient), f.Status == nil && f.Group+f.User == ""
+		w = jobsAt(f.Tenant, tenant, recipient)
+		exact = f.Status == nil && f.Group+f.User == ""
 	case f.RecipientKey != nil:
-		w, exact = jobsTo(f.Tenant, tenant, recipient), f.Status == nil && f.Group+f.User == ""
+		w = jobsTo(f.Tenant, tenant, recipient)
+		exact = f.Status == nil && f.Group+f.User == ""
 	case f.User != "":
-		w, exact = jobsFor(user, tenant), f.Status == nil && f.Group == ""
+		w = jobsFor(user, tenant)
+		exact = f.Status == nil && f.Group == ""
 	case f.Group != "":
-		w, exact = jobsIn(group, tenant), f.Status == nil
+		w = jobsIn(group, tenant)
+		exact = f.Status == nil
 	case f.Status == nil, *f.Status == StatusSent && (hasName(f.Tenant) || f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil || f.byJobRow())):
-		w, exact = jobsOf(f.Tenant, tenant), f.Status == nil
+		w = jobsOf(f.Tenant, tenant)
+		exact = f.Status == nil
 	case *f.Status == StatusSent:
 		w = indexScan{table: "@notification_outcomes", shared: f.Tenant != nil}
 	case *f.Status != StatusPending && *f.Status != StatusProcessing:
-		w, exact = endedAs(f.Tenant, tenant, status), true
+		w = endedAs(f.Tenant, tenant, status)
+		exact = true
 	case hasName(f.Tenant):
 		w = indexScan{
 			table:   "@notification_queue",
@@ -265,7 +273,8 @@ func (f Filter) indexScan() (w indexScan, exact bool) {
 // candidate returns the conditions that the scanned table can check by itself, which saves three lookups for each entry
 // that does not match.
 func (f Filter) candidate(w indexScan) string {
-	queue, outcomes := w.table == "@notification_queue", w.table == "@notification_outcomes"
+	queue := w.table == "@notification_queue"
+	outcomes := w.table == "@notification_outcomes"
 	all := []string{"true"}
 	add := func(applies bool, condition string) {
 		if applies {
@@ -396,7 +405,8 @@ func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, befor
 		return Page{}, err
 	}
 	if len(page.Jobs) > limit {
-		page.Last, page.More = page.Jobs[limit].ID, true
+		page.Last = page.Jobs[limit].ID
+		page.More = true
 	}
 	return page, nil
 }
@@ -446,7 +456,8 @@ func collectPage(rows pgx.Rows) (page Page, err error) {
 			page.Jobs = append(page.Jobs, j)
 		}
 	}
-	page.Last, page.More = last.Bytes, last.Valid
+	page.Last = last.Bytes
+	page.More = last.Valid
 	return page, rows.Err()
 }
 

@@ -200,9 +200,11 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 
 func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	var out []Inserted
-	sql, run := s.sql(insertSQL), query
+	sql := s.sql(insertSQL)
+	run := query
 	if AnyHasOptions(jobs) { // it counts the jobs of groups
-		sql, run = s.sql(insertWithOptionsSQL), queryWithForcedPlan
+		sql = s.sql(insertWithOptionsSQL)
+		run = queryWithForcedPlan
 	}
 	err := run(ctx, q, sql, insertArgs(jobs, resultIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
 		out, err = collectInserted(rows, jobs, resultIndexes)
@@ -351,7 +353,8 @@ func collectInserted(rows pgx.Rows, jobs []NewJob, resultIndexes []int) ([]Inser
 	}
 	for _, id := range handedOff {
 		r := &out[resultIndex(id.Bytes)]
-		r.HandedOff, r.Rules = true, rules
+		r.HandedOff = true
+		r.Rules = rules
 	}
 	for i, index := range resultIndexes {
 		if r := &out[index]; r.ID != uuid.Nil {

@@ -102,12 +102,14 @@ func (s *Store) UserOptOuts(ctx context.Context, q Querier, f SuppressionFilter)
 }
 
 func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter, before Cursor, limit int) ([]Suppression, error) {
-	st, keys := optOutsByTimeSQL, []string{}
+	st := optOutsByTimeSQL
+	keys := []string{}
 	switch {
 	case f.Hash != nil, f.Reason != "" && f.Reason != SuppressUnsubscribe:
 		return nil, nil
 	case f.ID != uuid.Nil:
-		first, last := uuid.Nil, uuid.Max
+		first := uuid.Nil
+		last := uuid.Max
 		copy(first[:10], f.ID[:])
 		copy(last[:10], f.ID[:])
 		all, err := s.readOptOuts(ctx, q, optOutsByIDSQL, []string{first.String(), last.String()}, f, before, math.MaxInt32)
@@ -115,7 +117,8 @@ func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter
 			return e.ID != f.ID || len(f.Addresses) > 0 && !slices.Contains(f.Addresses, e.Address)
 		}), err
 	case len(f.Addresses) > 0:
-		st, keys = optOutsByAddressSQL, f.Addresses
+		st = optOutsByAddressSQL
+		keys = f.Addresses
 	case f.Tenant != nil:
 		st = optOutsByTenantSQL
 	}
@@ -203,9 +206,11 @@ func (s *Store) ResetPreference(ctx context.Context, q Querier, tenant string, r
 	if err := q.QueryRow(ctx, s.sql(categoryOffSQL), tenant, pgUUID(ref), category).Scan(timeScanner{&off}); err != nil {
 		return false, err
 	}
-	st, args := deletePreferenceSQL, []any{tenant, pgUUID(ref), category, channel, optionalTime(at)}
+	st := deletePreferenceSQL
+	args := []any{tenant, pgUUID(ref), category, channel, optionalTime(at)}
 	if !off.IsZero() {
-		st, args = resetPreferenceSQL, append(args, stored(off))
+		st = resetPreferenceSQL
+		args = append(args, stored(off))
 	}
 	changed, err := collect(ctx, q, s.sql(st), args, pgx.RowTo[bool])
 	return len(changed) > 0, err

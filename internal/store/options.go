@@ -136,7 +136,8 @@ func optionColumns() (written columns[NewJob]) {
 var optionsSQL = func() string {
 	var names, lines []string
 	for _, o := range jobOptions {
-		names, lines = append(names, "n."+o.column), append(lines, "coalesce(n."+o.column+"::text, '')")
+		names = append(names, "n."+o.column)
+		lines = append(lines, "coalesce(n."+o.column+"::text, '')")
 	}
 	const newline = " || chr(10) || "
 	return "case when n.on_ambiguous & {has_options} > 0 then " + strings.Join(lines[:commonOptions], newline) +
@@ -150,7 +151,8 @@ type optionsScanner struct{ *Options }
 func (o optionsScanner) ScanText(v pgtype.Text) error {
 	for i, rest := 0, v.String; rest != "" && i < len(jobOptions); i++ {
 		var line string
-		if line, rest, _ = strings.Cut(rest, "\n"); line == "" {
+		line, rest, _ = strings.Cut(rest, "\n")
+		if line == "" {
 			continue
 		}
 		if err := jobOptions[i].scan(o.Options, line); err != nil {

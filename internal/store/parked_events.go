@@ -49,9 +49,11 @@ var (
 
 // Parked returns up to limit parked events after the given ID, in ID order. An empty endpoint means all endpoints.
 func (s *Store) Parked(ctx context.Context, pool *pgxpool.Pool, endpoint string, after uuid.UUID, limit int) (events []ParkedEvent, err error) {
-	sql, args := s.sql(parkedSQL), []any{pgUUID(after), limit}
+	sql := s.sql(parkedSQL)
+	args := []any{pgUUID(after), limit}
 	if endpoint != "" {
-		sql, args = s.sql(parkedAtSQL), append(args, endpoint)
+		sql = s.sql(parkedAtSQL)
+		args = append(args, endpoint)
 	}
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
@@ -71,7 +73,8 @@ func scanParked(row pgx.CollectableRow) (e ParkedEvent, err error) {
 	e.Status = status.Int16
 	e.Topic = topic.String
 	e.Key = key.String
-	e.Endpoint, e.LastError = endpoint.String, lastError.String
+	e.Endpoint = endpoint.String
+	e.LastError = lastError.String
 	return e, err
 }
 

@@ -197,7 +197,8 @@ func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel stri
 // Before returns the position just before m, from which a claim finds m's job.
 func (m Cursor) Before() Cursor {
 	for i := len(uuid.Nil) - 1; i >= 0; i-- {
-		if m.ID[i]--; m.ID[i] != 0xff {
+		m.ID[i]--
+		if m.ID[i] != 0xff {
 			break
 		}
 	}

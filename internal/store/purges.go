@@ -280,9 +280,11 @@ var (
 // keepPurgedOptOuts keeps the opt-outs of the users or contacts that the step's next batch deletes. They are hashed only with the
 // contacts, when their users are gone and can add none.
 func (s *Store) keepPurgedOptOuts(ctx context.Context, tx Querier, tenant string, step purgeStep) error {
-	next, keep := nextUsersSQL, s.KeepPastOptOuts
+	next := nextUsersSQL
+	keep := s.KeepPastOptOuts
 	if step.name == contactsStep {
-		next, keep = nextContactsSQL, s.HashOptOutsOf
+		next = nextContactsSQL
+		keep = s.HashOptOutsOf
 	} else if step.name != usersStep {
 		return nil
 	}

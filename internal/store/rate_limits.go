@@ -167,7 +167,8 @@ func (s *Store) Admit(
 ) ([]uuid.UUID, error) {
 	var deferred []uuid.UUID
 	err := onConn(ctx, pool, func(conn *pgx.Conn) (err error) {
-		if deferred, err = s.admit(ctx, conn, locks, readings, jobs, usage, decide); err != nil {
+		deferred, err = s.admit(ctx, conn, locks, readings, jobs, usage, decide)
+		if err != nil {
 			return rollBack(ctx, conn, err)
 		}
 		return nil
@@ -261,7 +262,8 @@ func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err e
 		if r.At.Equal(farFuture) || r.At.Equal(farPast) {
 			continue // no slot can follow it
 		}
-		r.JobID, r.Key = job.Bytes, key.Bytes
+		r.JobID = job.Bytes
+		r.Key = key.Bytes
 		out = append(out, r)
 	}
 	return now, out, rows.Err()

@@ -292,7 +292,8 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	batch.Retried = sortedByID(batch.Retried, func(f *Retried) *uuid.UUID { return &f.ID })
 	batch.Waiting = sortedByID(batch.Waiting, func(f *Waiting) *uuid.UUID { return &f.ID })
 	located, unlocated := byLocation(batch.Sent)
-	found, done := make([]uuid.UUID, 0, len(located)), make([]uuid.UUID, 0, batch.Len())
+	found := make([]uuid.UUID, 0, len(located))
+	done := make([]uuid.UUID, 0, batch.Len())
 	var holds func(Waiting) bool
 	err := recording(ctx, pool, func(b *pgx.Batch) {
 		if len(unlocated) > 0 {
@@ -345,7 +346,8 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 
 // sortedByID sorts positions rather than the items, which are expensive to swap.
 func sortedByID[T any](items []T, id func(*T) *uuid.UUID) []T {
-	order, sorted := make([]int, len(items)), make([]T, len(items))
+	order := make([]int, len(items))
+	sorted := make([]T, len(items))
 	for i := range order {
 		order[i] = i
 	}

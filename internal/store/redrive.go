@@ -154,7 +154,8 @@ func (s *Store) RedriveMany(ctx context.Context, q Querier, bulk *Bulk, jobs []u
 func (b *Bulk) scope() []any {
 	var keys, channels pgtype.FlatArray[string] // NULL if empty
 	for _, k := range b.RecipientKeys {
-		keys, channels = append(keys, k.Key), append(channels, k.Channel)
+		keys = append(keys, k.Key)
+		channels = append(channels, k.Channel)
 	}
 	return []any{b.Status, b.Tenant, keys, channels, optionalTime(b.Since)}
 }
@@ -227,7 +228,8 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scan
 		if TookTooLong(err) { // treat a timeout as a long scan
 			return most, nil
 		}
-		if total += n; err != nil || total >= most {
+		total += n
+		if err != nil || total >= most {
 			return total, err
 		}
 	}

@@ -79,7 +79,8 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 	})
 	var ids, topics, bodies []string
 	for _, e := range build(&secret) {
-		e.ID, e.At = uuid.Must(uuid.NewV7()), now.UTC()
+		e.ID = uuid.Must(uuid.NewV7())
+		e.At = now.UTC()
 		body, err := json.Marshal(e)
 		if err != nil {
 			return err
@@ -343,7 +344,8 @@ func (s *Store) replayCalls(ctx context.Context, tx Querier, ids []uuid.UUID, at
 	}
 	primaries, err := collect(ctx, tx, s.sql(replayFallbacksSQL), []any{uuids(ended)}, pgx.RowTo[uuid.UUID])
 	if err == nil && len(primaries) > 0 {
-		if _, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(primaries), "fallback_started"); err == nil {
+		_, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(primaries), "fallback_started")
+		if err == nil {
 			err = s.EndLostClaims(ctx, tx, primaries)
 		}
 	}

@@ -280,10 +280,12 @@ var reportedPayloadSQL = register(`select ` + visiblePayloadSQL + ` from @notifi
 // ReportedPayload returns the payload of a locked job. It is null if it is sensitive, erased or lost.
 func (s *Store) ReportedPayload(ctx context.Context, tx Querier, job *ReportedJob) (payload []byte, err error) {
 	var packed bool
-	if err = tx.QueryRow(ctx, s.sql(reportedPayloadSQL), pgUUID(job.ID)).Scan(&payload, &packed); err != nil || !packed {
+	err = tx.QueryRow(ctx, s.sql(reportedPayloadSQL), pgUUID(job.ID)).Scan(&payload, &packed)
+	if err != nil || !packed {
 		return payload, err
 	}
-	if payload, err = s.unpack(ctx, tx, job.Tenant, payload); errors.Is(err, content.ErrMissing) {
+	payload, err = s.unpack(ctx, tx, job.Tenant, payload)
+	if errors.Is(err, content.ErrMissing) {
 		return []byte("null"), nil
 	}
 	return payload, err

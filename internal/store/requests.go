@@ -313,7 +313,8 @@ func (s *Store) PublishRequestEvents(ctx context.Context, pool *pgxpool.Pool, af
 		for i := range events {
 			events[i].Outbox = outbox
 		}
-		done.Events, done.Skipped = len(events), len(complete) < len(jobs)
+		done.Events = len(events)
+		done.Skipped = len(complete) < len(jobs)
 		if err := s.PublishJobEvents(ctx, tx, events); err != nil {
 			return err
 		}

@@ -95,7 +95,8 @@ select count(*) from outcome`)
 func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (done Pruned, err error) {
 	err = onConn(ctx, pool, func(conn *pgx.Conn) error {
 		var ids []pgtype.UUID
-		take, remove := &pgx.Batch{}, &pgx.Batch{}
+		take := &pgx.Batch{}
+		remove := &pgx.Batch{}
 		open(take, conn, beginSQL, asyncWritePrelude)
 		s.queueTakeOld(take, after, keep, limit, &done, &ids)
 		if err := conn.SendBatch(ctx, take).Close(); err != nil {
@@ -171,7 +172,8 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 			return fmt.Errorf("%T is not a transaction", q)
 		}
 		var ids []pgtype.UUID
-		lock, remove := &pgx.Batch{}, &pgx.Batch{}
+		lock := &pgx.Batch{}
+		remove := &pgx.Batch{}
 		s.queueTakeOld(lock, after, keep, limit, &done, &ids)
 		if err := tx.SendBatch(ctx, lock).Close(); err != nil || len(ids) == 0 {
 			return err

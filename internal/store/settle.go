@@ -170,11 +170,13 @@ func (s *Store) Settle(ctx context.Context, tx Querier, jobs []Settlement) (prov
 	if err != nil || len(locked) == 0 {
 		return nil, nil, err
 	}
-	if proven, err = collect(ctx, tx, s.sql(proveSQL), []any{uuids(locked)}, pgx.RowTo[uuid.UUID]); err != nil || len(proven) == 0 {
+	proven, err = collect(ctx, tx, s.sql(proveSQL), []any{uuids(locked)}, pgx.RowTo[uuid.UUID])
+	if err != nil || len(proven) == 0 {
 		return nil, nil, err
 	}
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(f Settlement) bool { return !slices.Contains(proven, f.ID) })
-	if sent, err = collect(ctx, tx, s.sql(settleSQL), settlementColumns.args(jobs), pgx.RowTo[uuid.UUID]); err != nil {
+	sent, err = collect(ctx, tx, s.sql(settleSQL), settlementColumns.args(jobs), pgx.RowTo[uuid.UUID])
+	if err != nil {
 		return nil, nil, err
 	}
 	_, err = tx.Exec(ctx, s.sql(fanOutRecordedSQL), uuids(sent))

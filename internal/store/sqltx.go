@@ -117,7 +117,8 @@ func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*table,
 	texts := make([]any, len(args))
 	for i := range args {
 		var err error
-		if texts[i], err = q.text(args[i]); err != nil {
+		texts[i], err = q.text(args[i])
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -192,7 +193,8 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 		return nil, err
 	}
 	all := &table{types: q.types, columns: make([]pgconn.FieldDescription, len(types))}
-	values, targets := make([]any, len(types)), make([]any, len(types))
+	values := make([]any, len(types))
+	targets := make([]any, len(types))
 	for i, column := range types {
 		targets[i] = &values[i]
 		all.columns[i] = pgconn.FieldDescription{
@@ -210,7 +212,8 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 		}
 		row := make([][]byte, len(values))
 		for i, value := range values {
-			if row[i], err = q.written(value, all.columns[i].DataTypeOID); err != nil {
+			row[i], err = q.written(value, all.columns[i].DataTypeOID)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -300,7 +300,8 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 		b.Queue(s.sql(outboxSQL), EventCap, thresholds).QueryRow(func(row pgx.Row) error {
 			var pending, due pgtype.Int8
 			err := row.Scan(&o.Pending, &o.Parked, &o.Disabled, &o.Capped, &o.Published, &o.Estimated, &pending, &due, &o.Failing, &o.DisabledEndpoints)
-			o.OldestPending, o.OldestDue = fromMicros(pending.Int64), fromMicros(due.Int64)
+			o.OldestPending = fromMicros(pending.Int64)
+			o.OldestDue = fromMicros(due.Int64)
 			return err
 		})
 		b.Queue(s.sql(deliveryLagSQL)).QueryRow(func(row pgx.Row) error {
@@ -395,7 +396,8 @@ func (s *Store) Outcomes(ctx context.Context, pool *pgxpool.Pool, since, until t
 			var o OutcomesStep
 			var mean, most int64
 			err := row.Scan(timeScanner{&o.At}, &o.Channel, &o.Sent, &o.Retried, &o.Failed, &o.DeadLettered, &mean, &most)
-			o.MeanLate, o.MostLate = fromMicros(mean), fromMicros(most)
+			o.MeanLate = fromMicros(mean)
+			o.MostLate = fromMicros(most)
 			steps = append(steps, o)
 			return err
 		})

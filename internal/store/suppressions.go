@@ -337,7 +337,8 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 }
 
 func suppressionsByAddress(found []Suppression, addresses []string, hashes []int64) map[string][]Suppression {
-	byHash, byAddress := make(map[int64][]Suppression), make(map[string][]Suppression)
+	byHash := make(map[int64][]Suppression)
+	byAddress := make(map[string][]Suppression)
 	for _, e := range found {
 		byHash[e.Hash] = append(byHash[e.Hash], e)
 	}
@@ -489,7 +490,8 @@ func (s *Store) RemoveSuppressions(ctx context.Context, q Querier, r Removal) (i
 	if err != nil || len(r.Nationals) == 0 || n == 0 && r.Source != "" {
 		return n, err
 	}
-	r.Addresses, r.Source = r.Nationals, SourceNational
+	r.Addresses = r.Nationals
+	r.Source = SourceNational
 	more, err := s.removeSuppressions(ctx, q, r)
 	return n + more, err
 }

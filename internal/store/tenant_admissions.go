@@ -438,7 +438,8 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 		read.Queue(s.sql(lockKeysSQL), locks)
 		s.queueTenantState(read, state)
 		err := conn.SendBatch(ctx, read).Close()
-		if read = new(pgx.Batch); err == nil && s.queueQuotas(read, state, true) {
+		read = new(pgx.Batch)
+		if err == nil && s.queueQuotas(read, state, true) {
 			err = conn.SendBatch(ctx, read).Close()
 		}
 		if err == nil {

@@ -197,7 +197,8 @@ func (s *Store) SuppressionsWithinCap(ctx context.Context, tx Querier, tenant st
 			if room <= 0 {
 				continue
 			}
-			room, stored[e.ID] = room-1, true
+			room = room - 1
+			stored[e.ID] = true
 		}
 		fit = append(fit, e)
 	}
@@ -210,7 +211,8 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 	for _, j := range jobs {
 		for hash := range j.ownContents() {
 			if j.Tenant != "" {
-				tenants, hashes = append(tenants, j.Tenant), append(hashes, hash)
+				tenants = append(tenants, j.Tenant)
+				hashes = append(hashes, hash)
 			}
 		}
 	}
@@ -224,13 +226,15 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 	}
 	for _, j := range jobs {
 		room, capped := rooms[j.Tenant]
-		own, added := j.ownContents(), int64(0)
+		own := j.ownContents()
+		added := int64(0)
 		for hash, data := range own {
 			if !stored[hash] {
 				added += int64(len(data))
 			}
 		}
-		if j.OverCap = capped && added > max(room, 0); capped && !j.OverCap {
+		j.OverCap = capped && added > max(room, 0)
+		if capped && !j.OverCap {
 			rooms[j.Tenant] -= added
 			for hash := range own {
 				stored[hash] = true

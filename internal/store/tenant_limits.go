@@ -62,12 +62,14 @@ func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
 	if defaults == nil || l.Tenant == AllTenants {
 		return e
 	}
-	if e.olderAt = defaults.UpdatedAt; e.olderAt.After(e.UpdatedAt) {
+	e.olderAt = defaults.UpdatedAt
+	if e.olderAt.After(e.UpdatedAt) {
 		e.UpdatedAt, e.olderAt = e.olderAt, e.UpdatedAt
 	}
 	e.Rate = inherited(l, "ratePerSecond", l.Rate, defaults.Rate)
 	e.Backlog = inherited(l, "backlog", l.Backlog, defaults.Backlog)
-	if e.BacklogReserve = inherited(l, "backlogReserve", l.BacklogReserve, defaults.BacklogReserve); e.BacklogReserve >= e.Backlog {
+	e.BacklogReserve = inherited(l, "backlogReserve", l.BacklogReserve, defaults.BacklogReserve)
+	if e.BacklogReserve >= e.Backlog {
 		e.BacklogReserve = 0
 	}
 	e.Horizon = inherited(l, "horizonSeconds", l.Horizon, defaults.Horizon)
@@ -79,9 +81,11 @@ func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
 	e.Quotas = make(map[string]Quota, len(l.Quotas)+len(defaults.Quotas))
 	maps.Copy(e.Quotas, l.Quotas)
 	for channel, d := range defaults.Quotas {
-		q, name := l.Quotas[channel], "quotas."+channel
+		q := l.Quotas[channel]
+		name := "quotas." + channel
 		q.Daily, q.Monthly = inherited(l, name+".daily", q.Daily, d.Daily), inherited(l, name+".monthly", q.Monthly, d.Monthly)
-		if q.Reserve = inherited(l, name+".reserve", q.Reserve, d.Reserve); q.Reserve >= q.Smallest() {
+		q.Reserve = inherited(l, name+".reserve", q.Reserve, d.Reserve)
+		if q.Reserve >= q.Smallest() {
 			q.Reserve = 0
 		}
 		if q != (Quota{}) {
@@ -306,7 +310,8 @@ func (s *Store) queueLimitsCheck(b *pgx.Batch, tenants []string) (current func(*
 	for i, tenant := range tenants {
 		locks[i] = s.limitsLock(tenant)
 	}
-	changing, rows := map[int64]bool{}, map[string]*TenantLimits{}
+	changing := map[int64]bool{}
+	rows := map[string]*TenantLimits{}
 	each(b, changingLimitsSQL, []any{locks}, func(row pgx.CollectableRow) error {
 		lock, err := pgx.RowTo[int64](row)
 		changing[lock] = true

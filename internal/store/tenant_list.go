@@ -51,12 +51,14 @@ type TenantBacklog struct {
 // TenantBacklogs counts the unfinished jobs of tenants, and reads at most about twice budget jobs. Each tenant gets an equal
 // share of the budget. The tenants that exceed their share then divide a second budget.
 func (s *Store) TenantBacklogs(ctx context.Context, pool *pgxpool.Pool, tenants []string, budget int) (map[string]TenantBacklog, error) {
-	found, counted := make(map[string]TenantBacklog, len(tenants)), 0
+	found := make(map[string]TenantBacklog, len(tenants))
+	counted := 0
 	for range 2 {
 		if len(tenants) == 0 || len(tenants) == counted {
 			break
 		}
-		share, capped := budget/len(tenants), []string(nil)
+		share := budget / len(tenants)
+		capped := []string(nil)
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			each(b, s.sql(tenantBacklogsSQL), []any{tenants, share + 1}, func(row pgx.CollectableRow) error {
 				var tenant string

@@ -264,7 +264,8 @@ func requireUTF8(server, client string) error {
 
 // open queues the statements that begin a transaction.
 func open(b *pgx.Batch, conn *pgx.Conn, begin string, first prelude) {
-	is, sql := traitsOf(conn), first.before17
+	is := traitsOf(conn)
+	sql := first.before17
 	if is.since17 {
 		sql = first.since17
 	}

@@ -180,8 +180,10 @@ func (u *Unit) Start(ctx context.Context) error {
 	if u.savepoint != "" || u.started != nil {
 		return u.Flush(ctx)
 	}
-	all, b := u.pending, &background{done: make(chan struct{})}
-	u.pending, u.started = nil, b
+	all := u.pending
+	b := &background{done: make(chan struct{})}
+	u.pending = nil
+	u.started = b
 	go func() {
 		defer close(b.done)
 		defer func() { b.panicked = recover() }()

@@ -154,7 +154,8 @@ func (s *Store) NextWaitlistCheck(ctx context.Context, pool *pgxpool.Pool) (in t
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(nextWaitlistCheckSQL), nil, func(row pgx.CollectableRow) error {
 			us, err := pgx.RowTo[int64](row)
-			in, exists = fromMicros(us), true
+			in = fromMicros(us)
+			exists = true
 			return err
 		})
 	})

@@ -113,7 +113,8 @@ func New(cfg Config) (*Provider, error) {
 	case cfg.Type != "" && cfg.Type != Alert && cfg.Type != Background && cfg.Type != VoIP:
 		return nil, api.Invalid("Type", "must be alert, background or voip, or empty")
 	}
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
+	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
+	if err != nil {
 		return nil, err
 	}
 	cfg.Key = ""
@@ -185,7 +186,8 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 	if m.kind == VoIP {
 		most = size.APNsVoIPBytes
 	}
-	if m.body, err = vendorapi.JSON(body); err != nil {
+	m.body, err = vendorapi.JSON(body)
+	if err != nil {
 		return message{}, errors.New("the payload is not JSON") // the encoder's error may quote it
 	}
 	if len(m.body) > most {
@@ -276,6 +278,7 @@ func (t *tokens) get(now time.Time) (string, error) {
 	if err != nil {
 		return "", notifyq.Misconfigured(err)
 	}
-	t.since, t.last = since, token
+	t.since = since
+	t.last = token
 	return token, nil
 }

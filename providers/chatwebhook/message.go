@@ -34,7 +34,8 @@ func parse(raw json.RawMessage) (m message, err error) {
 	if err != nil {
 		return m, err
 	}
-	if m.url = chathook.URL(given["subscription"]); m.url == "" {
+	m.url = chathook.URL(given["subscription"])
+	if m.url == "" {
 		return m, payload.Invalid("subscription", `must have the webhook's URL, as in {"url":"https://…"}`)
 	}
 	if _, rule := httpclient.Anywhere.SecureTarget(m.url); rule != "" {
@@ -43,7 +44,8 @@ func parse(raw json.RawMessage) (m message, err error) {
 	m.service = chathook.Of(m.url)
 	text := ""
 	if !members.IsEmpty(given["text"]) || !members.IsEmpty(given["body"]) {
-		if text, err = sms.Parse(raw, size.SlackCharacters); err != nil {
+		text, err = sms.Parse(raw, size.SlackCharacters)
+		if err != nil {
 			return m, err
 		}
 	}

@@ -133,7 +133,8 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 		}
 	}
 	key := d.Key.String()
-	android, headers := map[string]any{}, map[string]any{"apns-collapse-id": p.Collapse(key)}
+	android := map[string]any{}
+	headers := map[string]any{"apns-collapse-id": p.Collapse(key)}
 	m := map[string]any{"data": p.DataWith(key), "android": android, "apns": map[string]any{"headers": headers}}
 	if shown := p.Shown(); len(shown) > 0 {
 		m["notification"] = shown
@@ -153,7 +154,8 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	if !ok {
 		return nil, payload.Invalid("fcm", "must set data to an object or omit it")
 	}
-	data[push.Key], m["token"] = key, d.Recipient
+	data[push.Key] = key
+	m["token"] = d.Recipient
 	if size.FCMSize(m["notification"])+size.FCMSize(data) > size.FCMBytes {
 		return nil, payload.Invalid("", "must have at most 4,096 bytes of notification and data")
 	}

@@ -59,7 +59,8 @@ func parseAccount(api *vendorapi.API, text string) (account, error) {
 	}
 	a.PrivateKey = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})) // the library needs intact PEM
 	var err error
-	if a.TokenURI, err = api.Endpoint(cmp.Or(a.TokenURI, "https://oauth2.googleapis.com/token"), ""); err != nil {
+	a.TokenURI, err = api.Endpoint(cmp.Or(a.TokenURI, "https://oauth2.googleapis.com/token"), "")
+	if err != nil {
 		return account{}, errors.New("must have a token_uri that begins with https://")
 	}
 	return a, nil

@@ -51,7 +51,8 @@ func New(cfg Config) (*Provider, error) {
 	}
 	var keys []signature.Key
 	if len(cfg.Secrets) > 0 {
-		if keys, err = signature.ParseSecrets(cfg.Secrets); err != nil {
+		keys, err = signature.ParseSecrets(cfg.Secrets)
+		if err != nil {
 			return nil, invalid("Secrets", err.Error())
 		}
 	}

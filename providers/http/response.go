@@ -37,7 +37,8 @@ var codeForm = lazyregexp.New(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID, Code json.RawMessage }
 	_ = json.Unmarshal(bytes.TrimSpace(body), &found)
-	if code = scalar(found.Code); !codeForm.MatchString(code) {
+	code = scalar(found.Code)
+	if !codeForm.MatchString(code) {
 		code = ""
 	}
 	return scalar(found.ID), code

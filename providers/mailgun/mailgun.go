@@ -75,7 +75,8 @@ func New(cfg Config) (*Provider, error) {
 	api.UseTransport(cfg.Transport)
 	api.WaitInBody = func(body []byte) time.Duration { return waitInBody(body, time.Now()) }
 	var err error
-	if cfg.Domain, err = mailaddr.ASCIIDomain(cfg.Domain); err != nil {
+	cfg.Domain, err = mailaddr.ASCIIDomain(cfg.Domain)
+	if err != nil {
 		return nil, api.Invalid("Domain", "must be a domain")
 	}
 	if err := api.Secret("Key", &cfg.Key); err != nil {

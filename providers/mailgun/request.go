@@ -21,9 +21,11 @@ var limits = emailapi.Limits{Vendor: "Mailgun", MaxMB: 25, Other: checkOptions}
 
 // checkOptions applies Mailgun's limit for headers and template variables together.
 func checkOptions(e message.Email) error {
-	size, field := 0, "headers"
+	size := 0
+	field := "headers"
 	if e.Template != nil {
-		size, field = len(e.Template.Variables), "template.variables"
+		size = len(e.Template.Variables)
+		field = "template.variables"
 	}
 	for name, value := range e.Headers {
 		size += len(name) + len(value)
@@ -82,7 +84,8 @@ func fill(form *multipart.Writer, m *email.Message) error {
 		}
 	}
 	for _, a := range m.Attachments {
-		field, name := "attachment", a.Name
+		field := "attachment"
+		name := a.Name
 		if a.ContentID != "" {
 			field, name = "inline", a.ContentID // Mailgun uses the file name as the Content-ID
 		}

@@ -88,9 +88,11 @@ func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestB
 		body.TextBody = m.Text
 		body.HTMLBody = m.HTML
 	} else if id, err := strconv.ParseInt(t.ID, 10, 64); err == nil {
-		body.TemplateID, body.TemplateModel = id, t.Variables
+		body.TemplateID = id
+		body.TemplateModel = t.Variables
 	} else {
-		body.TemplateAlias, body.TemplateModel = t.ID, t.Variables
+		body.TemplateAlias = t.ID
+		body.TemplateModel = t.Variables
 	}
 	return body
 }

@@ -147,7 +147,8 @@ func read(_ http.Header, body []byte) (id, code string) {
 		ErrorCode json.Number
 	}
 	_ = json.Unmarshal(body, &found)
-	if code = found.ErrorCode.String(); code == "300" && senderMessage.MatchString(found.Message) {
+	code = found.ErrorCode.String()
+	if code == "300" && senderMessage.MatchString(found.Message) {
 		code += ".Sender"
 	}
 	return found.MessageID, code

@@ -54,7 +54,8 @@ func batchPath(m *email.Message) string {
 
 func (c Config) batchRequest(ctx context.Context, url string, batch []*email.Message) (*http.Request, error) {
 	var files emailapi.Files
-	bodies, keys := make([]requestBody, len(batch)), sha256.New()
+	bodies := make([]requestBody, len(batch))
+	keys := sha256.New()
 	for i, m := range batch {
 		bodies[i] = newRequestBody(m, &files)
 		keys.Write([]byte(m.Key))

@@ -74,7 +74,8 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 	}
 	if t := m.Template; t != nil { // Resend rejects text and HTML together with a template
 		body.Template = &template{t.ID, scalarVariables(m)}
-		body.Text, body.HTML = "", ""
+		body.Text = ""
+		body.HTML = ""
 	}
 	return body
 }

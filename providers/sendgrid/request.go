@@ -69,7 +69,8 @@ type attachment struct {
 func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
 	body := requestBody{From: m.From, ReplyToList: distinct(m.ReplyTo), Headers: m.Headers}
 	if len(body.ReplyToList) == 1 {
-		body.ReplyTo, body.ReplyToList = &body.ReplyToList[0], nil
+		body.ReplyTo = &body.ReplyToList[0]
+		body.ReplyToList = nil
 	}
 	var files emailapi.Files
 	for i, a := range m.Attachments {
@@ -90,7 +91,8 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 		CustomArgs: map[string]string{"notifyq": m.Key},
 	}
 	if t := m.Template; t != nil { // the template supplies the subject and body
-		body.TemplateID, person.TemplateData = t.ID, t.Variables
+		body.TemplateID = t.ID
+		person.TemplateData = t.Variables
 	} else {
 		body.Subject, body.Content = m.Subject, contents(m)
 	}

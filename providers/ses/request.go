@@ -95,7 +95,8 @@ func (r requester) request(ctx context.Context, baseURL string, m *email.Message
 	}
 	var files emailapi.Files
 	if m.Template != nil {
-		body.FromEmailAddress, body.ReplyToAddresses = emailapi.Join(m.From), emailapi.Addresses(m.ReplyTo...)
+		body.FromEmailAddress = emailapi.Join(m.From)
+		body.ReplyToAddresses = emailapi.Addresses(m.ReplyTo...)
 		body.Content.Template = newTemplate(m, &files)
 	} else {
 		body.Content.Raw = &raw{files.Add(render.Message(m.Key+"@"+mailaddr.Domain(m.From.Email), *m))}

@@ -88,7 +88,8 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 	var err error
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
+	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
+	if err != nil {
 		return nil, err
 	}
 	api.Build = cfg.request

@@ -98,7 +98,8 @@ type Config struct {
 
 // String returns the server URL without credentials.
 func (c Config) String() string {
-	scheme, mode := "smtp", c.mode()
+	scheme := "smtp"
+	mode := c.mode()
 	if mode == TLSImplicit {
 		scheme = "smtps"
 	}

@@ -24,7 +24,8 @@ func (c *conn) greet(stream net.Conn, host string) (err error) {
 	if slices.Contains(strings.Fields(string(recorder.greeting)), "Exim") {
 		c.limitMails(eximMaxMails)
 	}
-	recorder.greeting, recorder.done = nil, true
+	recorder.greeting = nil
+	recorder.done = true
 	return err
 }
 

@@ -52,10 +52,12 @@ func New(cfg Config) (*Provider, error) {
 	}
 	_, domain, _ := strings.Cut(from.Address, "@")
 	p := &Provider{cfg: cfg, from: from, tls: cfg.tlsConfig(), dial: (&net.Dialer{}).DialContext}
-	if p.idDomain, err = domainOr("MessageIDDomain", cfg.MessageIDDomain, domain); err != nil {
+	p.idDomain, err = domainOr("MessageIDDomain", cfg.MessageIDDomain, domain)
+	if err != nil {
 		return nil, err
 	}
-	if p.helo, err = domainOr("HELO", cfg.HELO, domain); err != nil {
+	p.helo, err = domainOr("HELO", cfg.HELO, domain)
+	if err != nil {
 		return nil, err
 	}
 	p.cfg.TLS = cfg.mode()
@@ -63,7 +65,8 @@ func New(cfg Config) (*Provider, error) {
 	p.cfg.CommandTimeout = durationOr(cfg.CommandTimeout, DefaultCommandTimeout)
 	p.cfg.DataTimeout = durationOr(cfg.DataTimeout, DefaultDataTimeout)
 	// Only these two closures keep the password, and functions print as addresses.
-	p.auth, p.conceal = authOf(cfg), concealerOf(cfg)
+	p.auth = authOf(cfg)
+	p.conceal = concealerOf(cfg)
 	p.cfg.Password = ""
 	p.port = newPort()
 	p.history = newHistory()

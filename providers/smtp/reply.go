@@ -102,7 +102,8 @@ func replyError(at stage, err error, clean func(string) string) *ReplyError {
 	if !errors.As(err, &reply) {
 		return nil
 	}
-	lines, enhanced := strings.Split(reply.Msg, "\n"), ""
+	lines := strings.Split(reply.Msg, "\n")
+	enhanced := ""
 	if found := enhancedCode.FindStringSubmatch(lines[0]); found != nil {
 		enhanced = found[1]
 	}

@@ -106,7 +106,8 @@ func (s *session) exchange(ctx context.Context) error {
 func (s *session) finish(err error) (reusable bool) {
 	switch {
 	case err == nil:
-		s.conn.refusals, reusable = 0, true
+		s.conn.refusals = 0
+		reusable = true
 	case isRefusal(err):
 		if s.conn.within(cleanupTimeout, s.drain) != nil {
 			return false

@@ -12,13 +12,17 @@ func withJobTag(headers map[string]string, host, key string) map[string]string {
 	var name, value string
 	switch host = strings.TrimSuffix(strings.ToLower(host), "."); {
 	case strings.HasPrefix(host, "email-smtp") && strings.HasSuffix(host, ".amazonaws.com"):
-		name, value = "X-SES-MESSAGE-TAGS", "notifyq="+key
+		name = "X-SES-MESSAGE-TAGS"
+		value = "notifyq=" + key
 	case strings.HasSuffix(host, ".postmarkapp.com"):
-		name, value = "X-PM-Metadata-notifyq", key
+		name = "X-PM-Metadata-notifyq"
+		value = key
 	case strings.HasSuffix(host, ".mailgun.org"):
-		name, value = "X-Mailgun-Variables", `{"notifyq":"`+key+`"}`
+		name = "X-Mailgun-Variables"
+		value = `{"notifyq":"` + key + `"}`
 	case strings.HasSuffix(host, ".sendgrid.net"):
-		name, value = "X-SMTPAPI", `{"unique_args":{"notifyq":"`+key+`"}}`
+		name = "X-SMTPAPI"
+		value = `{"unique_args":{"notifyq":"` + key + `"}}`
 	}
 	if name == "" || headers[textproto.CanonicalMIMEHeaderKey(name)] != "" {
 		return headers

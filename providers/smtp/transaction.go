@@ -82,7 +82,8 @@ func (s *session) envelope() []command {
 	for i, to := range s.msg.Recipients() {
 		rcpt := command{stage: stageRCPT, line: "RCPT TO:<" + to + ">", expect: 25}
 		if i > 0 {
-			rcpt.field, rcpt.to = s.msg.Field(to), to
+			rcpt.field = s.msg.Field(to)
+			rcpt.to = to
 		}
 		commands = append(commands, rcpt)
 	}
@@ -93,7 +94,8 @@ func (s *session) envelope() []command {
 //
 // BDAT could put the content into the same round trip, but every stale connection would then leave the outcome unknown.
 func (s *session) sendEnvelope(limit time.Duration) error {
-	commands, group := s.envelope(), 1
+	commands := s.envelope()
+	group := 1
 	if s.conn.offers("PIPELINING") {
 		group = len(commands)
 	}

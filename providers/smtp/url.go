@@ -36,7 +36,8 @@ func ParseURL(rawURL string) (Config, error) {
 	cfg := Config{Host: u.Hostname(), Username: u.User.Username()}
 	cfg.Password, _ = u.User.Password()
 	if port := u.Port(); port != "" {
-		if cfg.Port, err = strconv.Atoi(port); err != nil || cfg.Port < 1 {
+		cfg.Port, err = strconv.Atoi(port)
+		if err != nil || cfg.Port < 1 {
 			return Config{}, invalid("URL", "must have a port from 1 to 65535, or none")
 		}
 	}
@@ -70,11 +71,13 @@ func (c *Config) setParameters(scheme, rawQuery string) error {
 		case "messageIdDomain":
 			c.MessageIDDomain = value
 		case "retryDelay":
-			if c.RetryDelay, err = time.ParseDuration(value); err != nil {
+			c.RetryDelay, err = time.ParseDuration(value)
+			if err != nil {
 				return invalid("URL", "must have a retryDelay like 5m or 90s")
 			}
 		case "idleTimeout":
-			if c.IdleTimeout, err = time.ParseDuration(value); err != nil || c.IdleTimeout < 0 {
+			c.IdleTimeout, err = time.ParseDuration(value)
+			if err != nil || c.IdleTimeout < 0 {
 				return invalid("URL", "must have an idleTimeout like 30s, or 0 to disable connection reuse")
 			}
 			c.IdleTimeout = cmp.Or(c.IdleTimeout, -1)

@@ -110,7 +110,8 @@ func New(cfg Config) (*Provider, error) {
 	case cfg.Type != "" && cfg.Type != Transactional && cfg.Type != Promotional:
 		return nil, api.Invalid("Type", "must be Transactional or Promotional")
 	}
-	if cfg.URL, err = api.Endpoint(cfg.URL, awsapi.Endpoint("sns", cfg.Region)); err != nil {
+	cfg.URL, err = api.Endpoint(cfg.URL, awsapi.Endpoint("sns", cfg.Region))
+	if err != nil {
 		return nil, err
 	}
 	api.Build = sender{cfg, signer}.request

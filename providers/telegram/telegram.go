@@ -78,10 +78,12 @@ func New(cfg Config) (*Provider, error) {
 		return nil, api.Invalid("Token", "must be digits, a colon and the bot's secret")
 	}
 	var err error
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
+	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
+	if err != nil {
 		return nil, err
 	}
-	api.Build, api.WaitInBody = cfg.request, wait
+	api.Build = cfg.request
+	api.WaitInBody = wait
 	return &Provider{api}, nil
 }
 

@@ -78,9 +78,11 @@ var sid = regexp.MustCompile(`^(AC|SK)[0-9a-fA-F]{32}$`)
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("twilio", responses, read)
 	api.UseTransport(cfg.Transport)
-	api.Message, api.WaitInBody = vendorapi.ErrorMessage, wait
+	api.Message = vendorapi.ErrorMessage
+	api.WaitInBody = wait
 	var err error
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
+	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
+	if err != nil {
 		return nil, err
 	}
 	if err := api.Secret("Secret", &cfg.Secret); err != nil {

@@ -92,7 +92,8 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.StatusURL != "" && (!isWeb || len(cfg.StatusURL) > maxStatusURLBytes) {
 		return nil, api.Invalid("StatusURL", "must be a URL of at most 100 characters that Vonage can reach")
 	}
-	if cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL); err != nil {
+	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
+	if err != nil {
 		return nil, err
 	}
 	api.Build = cfg.request

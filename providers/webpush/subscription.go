@@ -41,7 +41,8 @@ func parseSubscription(raw json.RawMessage) (subscription, error) {
 	if err != nil {
 		return subscription{}, payload.Invalid("subscription", "must have a public key as keys.p256dh")
 	}
-	if s.auth, err = decode(found.Keys.Auth); err != nil || len(s.auth) != 16 {
+	s.auth, err = decode(found.Keys.Auth)
+	if err != nil || len(s.auth) != 16 {
 		return subscription{}, payload.Invalid("subscription", "must have a 16-byte secret as keys.auth")
 	}
 	return s, nil

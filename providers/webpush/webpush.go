@@ -183,7 +183,8 @@ func parse(d notifyq.Delivery) (message, error) {
 		return message{}, err
 	}
 	m := message{Payload: p}
-	if m.subscription, err = parseSubscription(p.Subscription); err != nil {
+	m.subscription, err = parseSubscription(p.Subscription)
+	if err != nil {
 		return message{}, err
 	}
 	body := p.Shown()
@@ -196,7 +197,8 @@ func parse(d notifyq.Delivery) (message, error) {
 		return message{}, payload.Invalid("webpush", "must set data to an object or omit it")
 	}
 	data[push.Key] = d.Key.String()
-	if m.text, err = vendorapi.JSON(body); err != nil {
+	m.text, err = vendorapi.JSON(body)
+	if err != nil {
 		return message{}, errors.New("the payload is not JSON") // the encoder's error may quote it
 	}
 	if len(m.text) > size.WebPushBytes {

@@ -84,7 +84,8 @@ func (l *link) defaults() []natsgo.Option {
 // rules sets the options that a relay requires.
 func (l *link) rules(o *natsgo.Options) error {
 	o.ReconnectBufSize = -1 // buffered messages could be sent after being reported as failed
-	o.AllowReconnect, o.MaxReconnect = true, -1
+	o.AllowReconnect = true
+	o.MaxReconnect = -1
 	o.RetryOnFailedConnect = true
 	o.IgnoreAuthErrorAbort = true    // or two auth errors in a row, as in a credential rotation, are fatal
 	o.ReconnectOnFlusherError = true // or a failed write is detected only by a timeout
@@ -92,7 +93,8 @@ func (l *link) rules(o *natsgo.Options) error {
 	connected := o.ConnectedCB
 	reconnected := o.ReconnectedCB
 	disconnected := o.DisconnectedErrCB
-	failed, closed := o.ReconnectErrCB, o.ClosedCB
+	failed := o.ReconnectErrCB
+	closed := o.ClosedCB
 	o.ConnectedCB = func(c *natsgo.Conn) {
 		l.connected()
 		call(connected, c)

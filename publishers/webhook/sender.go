@@ -45,7 +45,8 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 	}
 	shared.TLS = cfg.TLS
 	transport := newTransport(shared, newDialer(shared))
-	transport.MaxIdleConns, transport.MaxIdleConnsPerHost = maxSharedIdle, maxSharedIdle/4
+	transport.MaxIdleConns = maxSharedIdle
+	transport.MaxIdleConnsPerHost = maxSharedIdle / 4
 	allowed := registration.Unordered(registration.Key{Name: "TENANT_WEBHOOK_ALLOW_CIDRS", Field: "SenderConfig.AllowCIDRs"}, cfg.AllowCIDRs...)
 	return &Sender{
 		cfg:       shared,
@@ -57,12 +58,14 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 // Publisher implements [notifyq.WebhookSender].
 func (s *Sender) Publisher(url string, secrets []string) (notifyq.Publisher, error) {
 	cfg := s.cfg
-	cfg.URL, cfg.Secrets = url, secrets
+	cfg.URL = url
+	cfg.Secrets = secrets
 	p, err := parseEndpoint(cfg)
 	if err != nil {
 		return nil, err
 	}
-	p.transport, p.shared = s.transport, true
+	p.transport = s.transport
+	p.shared = true
 	return p, nil
 }
 

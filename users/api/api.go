@@ -43,7 +43,8 @@ func New(cfg Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, table := server{cfg.Users}, handler.(route.Table)
+	s := server{cfg.Users}
+	table := handler.(route.Table)
 	backend := slices.Concat(s.noticeRoutes(), s.userRoutes(), s.inboxRoutes(), s.profileRoutes())
 	for i := range backend {
 		backend[i].AnyTenant = true

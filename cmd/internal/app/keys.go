@@ -65,7 +65,8 @@ var keyCommands = map[string]keyCommand{
 		run:     (*keyTool).list,
 		flags: func(f *flag.FlagSet, a *keyArgs) {
 			f.Func("o", "", func(text string) error {
-				if a.json = text == "json"; !a.json {
+				a.json = text == "json"
+				if !a.json {
 					return errors.New("must be json")
 				}
 				return nil

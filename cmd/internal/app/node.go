@@ -92,7 +92,8 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if n.templates, err = n.loadTemplates(); err != nil {
+	n.templates, err = n.loadTemplates()
+	if err != nil {
 		return err
 	}
 	n.client, err = notifyq.NewClient(n.pool, n.withChecks(notifyq.ClientConfig{
@@ -112,7 +113,8 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if n.users, err = n.newUsers(); err != nil {
+	n.users, err = n.newUsers()
+	if err != nil {
 		return err
 	}
 	database, err := n.probed(ctx, n.pool)
@@ -126,7 +128,8 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 		MigrateCommand: n.cfg.Name + " migrate up",
 	}
 	if replica != nil {
-		if checks.Replica, err = n.probed(ctx, replica); err != nil {
+		checks.Replica, err = n.probed(ctx, replica)
+		if err != nil {
 			return err
 		}
 	}
@@ -135,7 +138,8 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 		return err
 	}
 	if n.cfg.Worker {
-		if n.worker, err = newWorker(s, n.pool, n.client, n.attach, n.metrics.Collector, n.log); err != nil {
+		n.worker, err = newWorker(s, n.pool, n.client, n.attach, n.metrics.Collector, n.log)
+		if err != nil {
 			return err
 		}
 		checks.Beating = n.worker.beating
@@ -329,7 +333,8 @@ func (n *Node) register(ctx context.Context) {
 // listenForMetrics returns nil without METRICS_PORT.
 func (n *Node) listenForMetrics(ctx context.Context) (ln net.Listener, err error) {
 	if address := n.cfg.Settings.MetricsAddress(); address != "" {
-		if ln, err = httpserver.Listen(ctx, address); err != nil {
+		ln, err = httpserver.Listen(ctx, address)
+		if err != nil {
 			return nil, fmt.Errorf("METRICS_%w", err) // the error starts with HOST or PORT
 		}
 	}

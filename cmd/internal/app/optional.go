@@ -53,7 +53,8 @@ func (n *Node) loadTemplates() (*templates.Set, error) {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %s is not a readable directory", dir)
 	}
 	cfg := n.cfg.Settings.Templates()
-	cfg.Reload, cfg.Logger = n.cfg.Inbox, n.log
+	cfg.Reload = n.cfg.Inbox
+	cfg.Logger = n.log
 	set, err := templates.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %w", err)

@@ -51,7 +51,8 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	case err != nil:
 		return p.misused(err.Error() + typo.FlagHint(flags, args))
 	}
-	if args = flags.Args(); len(args) == 2 {
+	args = flags.Args()
+	if len(args) == 2 {
 		args = []string{args[0], args[1], testPayload}
 	}
 	if len(args) != 3 || args[0] == "" || strings.TrimSpace(args[1]) == "" {
@@ -100,7 +101,8 @@ func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given
 		}
 	}
 	if convert := checks.Recipients[channel]; convert != nil {
-		if recipient, err = convert(recipient); err != nil {
+		recipient, err = convert(recipient)
+		if err != nil {
 			return d, err
 		}
 	}
@@ -113,7 +115,8 @@ func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given
 		WithoutTrunk: address.WithoutTrunk,
 	}
 	for name, entries := range s.AllowedRecipients {
-		if allowed.Lists[name], err = allowlist.Parse(entries, allowed.Mailbox); err != nil {
+		allowed.Lists[name], err = allowlist.Parse(entries, allowed.Mailbox)
+		if err != nil {
 			return d, err
 		}
 	}
@@ -140,14 +143,16 @@ func readTestPayload(given string) (json.RawMessage, error) {
 			return nil, err
 		}
 		defer file.Close()
-		if payload, err = io.ReadAll(io.LimitReader(file, content.MaxBytes+1)); err != nil {
+		payload, err = io.ReadAll(io.LimitReader(file, content.MaxBytes+1))
+		if err != nil {
 			return nil, err
 		}
 	}
 	if len(payload) > content.MaxBytes {
 		return nil, fmt.Errorf("must be at most %d MiB", content.MaxBytes>>20)
 	}
-	if payload = bytes.TrimPrefix(payload, []byte("\ufeff")); !utf8.Valid(payload) || !json.Valid(payload) {
+	payload = bytes.TrimPrefix(payload, []byte("\ufeff"))
+	if !utf8.Valid(payload) || !json.Valid(payload) {
 		return nil, errors.New("must be JSON in UTF-8, or @FILE to read a file")
 	}
 	return payload, nil
@@ -176,10 +181,12 @@ func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.Provi
 		<-noticed
 	}
 	if err == nil {
-		outcome, code := "accepted", exitOK
+		outcome := "accepted"
+		code := exitOK
 		remedy := vendors.Unconfirmed(name, receipt)
 		if remedy != "" {
-			outcome, code = "unconfirmed; a worker would mark the job as sent, but probably nothing was delivered", exitFailed
+			outcome = "unconfirmed; a worker would mark the job as sent, but probably nothing was delivered"
+			code = exitFailed
 		}
 		line("Outcome", outcome)
 		line("Message ID", receipt.ProviderID)

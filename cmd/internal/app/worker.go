@@ -53,7 +53,8 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	w.cfg.Logger = log
 	w.cfg.Client = client
 	w.cfg.Settings = s.Compared(settings.RoleWorker)
-	w.cfg.AllowedRecipients, w.cfg.AllowedRecipientsByChannel = s.AllowedRecipients[""], map[notifyq.Channel][]string{}
+	w.cfg.AllowedRecipients = s.AllowedRecipients[""]
+	w.cfg.AllowedRecipientsByChannel = map[notifyq.Channel][]string{}
 	for channel := range providers.Channels { // other lists are for other workers
 		for name := range store.Covering(string(channel)) {
 			if entries := s.AllowedRecipients[name]; entries != nil {
@@ -64,17 +65,20 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	core.Of(&w.cfg).ListsReviewed = true // by settings.Load, which knows the providers
 	attach(&w.cfg)
 	if s.ArchiveDir != "" {
-		if w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now); err != nil {
+		w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now)
+		if err != nil {
 			return nil, fmt.Errorf("ARCHIVE_DIR: %w", err)
 		}
 	}
 	if s.WebhookURL != "" {
-		if w.cfg.Publisher, err = newPublisher(s); err != nil {
+		w.cfg.Publisher, err = newPublisher(s)
+		if err != nil {
 			return nil, err
 		}
 		w.cfg.Relay = webhookRelay(s)
 	}
-	if w.cfg.TenantWebhooks, err = tenantWebhooks(s); err != nil {
+	w.cfg.TenantWebhooks, err = tenantWebhooks(s)
+	if err != nil {
 		return nil, err
 	}
 	if err := w.renew(); err != nil {

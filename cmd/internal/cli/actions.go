@@ -176,8 +176,10 @@ func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *strin
 		if err := s.approve(ctx, "Cancel "+total.describe("pending job")+"?", reason, yes); err != nil {
 			return err
 		}
-		r.Until, r.Reason = until, *reason
-		if total, err = s.cancelPages(ctx, r); err != nil {
+		r.Until = until
+		r.Reason = *reason
+		total, err = s.cancelPages(ctx, r)
+		if err != nil {
 			return &failure{exitRemain, fmt.Sprintf("stopped after at least %s; run the command again to continue: %v", total.describe("job"), err)}
 		}
 	}
@@ -217,7 +219,8 @@ func (s *session) cancelPages(ctx context.Context, r cancelRequest) (total cance
 		}
 		_, err = s.post(ctx, "/notifications/cancel", r, &page)
 		total = cancelTotal{total.Count + page.Count, total.InboxItems + page.InboxItems, cmp.Or(total.Until, page.Until)}
-		if r.Cursor = page.NextCursor; err != nil || r.Cursor == "" {
+		r.Cursor = page.NextCursor
+		if err != nil || r.Cursor == "" {
 			return total, err
 		}
 	}
@@ -269,7 +272,8 @@ func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bo
 		if err := s.approve(ctx, "Permanently erase "+count(result.Erased+result.InFlight, "job")+"?", reason, yes); err != nil {
 			return err
 		}
-		r.Reason, verb = *reason, " erased"
+		r.Reason = *reason
+		verb = " erased"
 	}
 	raw, err := s.post(ctx, "/recipients/erase", r, &result)
 	switch {

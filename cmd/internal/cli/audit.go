@@ -52,7 +52,8 @@ func (s *session) listAudit(ctx context.Context, query url.Values, limit int) er
 		if _, err := s.get(ctx, "/audit-log?"+query.Encode(), &page); err != nil {
 			return err
 		}
-		found, more = append(found, page.Items...), page.NextCursor != ""
+		found = append(found, page.Items...)
+		more = page.NextCursor != ""
 		query.Set("cursor", page.NextCursor)
 	}
 	err := printItems(s, found[:min(limit, len(found))], "No entries found. Filters are case-sensitive.", auditColumns, s.auditRow)
@@ -63,7 +64,8 @@ func (s *session) listAudit(ctx context.Context, query url.Values, limit int) er
 }
 
 func (s *session) auditRow(e *api.AuditEntry) []string {
-	tenant, subject := string(e.Tenant), string(cmp.Or(e.JobID, e.EventID, e.Channel, e.Group, e.Category, e.Endpoint, e.KeyName, e.User))
+	tenant := string(e.Tenant)
+	subject := string(cmp.Or(e.JobID, e.EventID, e.Channel, e.Group, e.Category, e.Endpoint, e.KeyName, e.User))
 	if e.AllTenants {
 		tenant = "(all)"
 	}

@@ -113,7 +113,8 @@ func budgetsCommand() command {
 // wholeNumber is like flag.Int64Var, whose only error is "parse error".
 func wholeNumber(into *int64) func(string) error {
 	return func(text string) (err error) {
-		if *into, err = strconv.ParseInt(text, 0, 64); err != nil {
+		*into, err = strconv.ParseInt(text, 0, 64)
+		if err != nil {
 			return errors.New("must be a whole number, such as 1000")
 		}
 		return nil
@@ -199,7 +200,8 @@ func (s *session) needReason(ctx context.Context, reason *string) error {
 		}
 		*reason = response
 	}
-	if *reason = strings.TrimSpace(*reason); *reason == "" {
+	*reason = strings.TrimSpace(*reason)
+	if *reason == "" {
 		return usageError("-reason is required for the audit log")
 	}
 	return nil
@@ -214,7 +216,8 @@ func (s *session) confirm(ctx context.Context, what string) error {
 	if err != nil {
 		return err
 	}
-	if response = strings.ToLower(response); response != "y" && response != "yes" {
+	response = strings.ToLower(response)
+	if response != "y" && response != "yes" {
 		return errors.New("nothing was changed")
 	}
 	return nil

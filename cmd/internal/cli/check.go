@@ -57,7 +57,8 @@ func (t *thresholds) override(code string) func(string) error {
 
 func (t *thresholds) ignore(codes string) error {
 	for code := range strings.SplitSeq(strings.ToLower(codes), ",") {
-		if code = strings.TrimSpace(code); code == "unchecked" {
+		code = strings.TrimSpace(code)
+		if code == "unchecked" {
 			return errors.New("an incomplete check cannot be ignored")
 		}
 		t.levels[code] = fine
@@ -87,13 +88,15 @@ func (s *session) check(ctx context.Context, args []string, l *thresholds) error
 		return explainMissingRoute(err)
 	}
 	v := &verdict{}
-	if v.Channels, err = channelList(raw); err != nil {
+	v.Channels, err = channelList(raw)
+	if err != nil {
 		return err
 	}
 	var texts []string
 	summary := "no problems"
 	if failed := h.failedJobs(); failed > 0 && uint(failed) < l.failures { // a few bad addresses must not alert anyone
-		l.levels["jobs_failed"], summary = fine, count(failed, "failed job")+" in the last hour"
+		l.levels["jobs_failed"] = fine
+		summary = count(failed, "failed job") + " in the last hour"
 	}
 	problems, _ := h.listed()
 	for _, p := range problems {
@@ -101,7 +104,8 @@ func (s *session) check(ctx context.Context, args []string, l *thresholds) error
 			p.Level = level
 		}
 		if p.Level != fine {
-			v.Level, texts = worse(v.Level, p.Level), append(texts, s.describe(&p))
+			v.Level = worse(v.Level, p.Level)
+			texts = append(texts, s.describe(&p))
 		}
 	}
 	v.Text = cmp.Or(strings.Join(texts, "; "), count(len(h.Channels), "channel")+", "+summary)

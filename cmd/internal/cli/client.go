@@ -37,7 +37,8 @@ const (
 func newClient(address, keyFile string, env func(string) string) (*client, error) {
 	from := "-url"
 	if address == "" {
-		address, from = env(envURL), envURL
+		address = env(envURL)
+		from = envURL
 	}
 	if address == "" {
 		address = defaultURL
@@ -59,14 +60,17 @@ func newClient(address, keyFile string, env func(string) string) (*client, error
 }
 
 func readKey(file string, env func(string) string) (key, from string, err error) {
-	key, from = env(envKey), envKey
+	key = env(envKey)
+	from = envKey
 	if file != "" || key == "" {
 		named := "-key-file"
 		if file == "" {
-			file, named = env(envKeyFile), envKeyFile
+			file = env(envKeyFile)
+			named = envKeyFile
 		}
 		if file == "" {
-			file, named = env(envKey+"_FILE"), envKey+"_FILE"
+			file = env(envKey + "_FILE")
+			named = envKey + "_FILE"
 		}
 		if file == "" {
 			return "", "", nil // an API without keys accepts local requests
@@ -75,7 +79,8 @@ func readKey(file string, env func(string) string) (key, from string, err error)
 		if err != nil {
 			return "", "", usageError("%s: %s", named, err)
 		}
-		key, from = string(text), "the file "+file
+		key = string(text)
+		from = "the file " + file
 	}
 	key = secret.Trim(key) // quotes stay, because a key in API_KEYS may contain them
 	if key == "" || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }) {

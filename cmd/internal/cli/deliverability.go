@@ -100,7 +100,8 @@ func sumDeliveries(items []json.RawMessage) ([]json.RawMessage, error) {
 		if name := [4]string{c.Tenant, c.Channel, string(c.Group), string(c.Category)}; byName[name] != nil {
 			byName[name].Add(c)
 		} else {
-			byName[name], sums = c, append(sums, c)
+			byName[name] = c
+			sums = append(sums, c)
 		}
 	}
 	slices.SortStableFunc(sums, func(a, b *api.DeliverabilityCounts) int {
@@ -109,7 +110,8 @@ func sumDeliveries(items []json.RawMessage) ([]json.RawMessage, error) {
 	lines := make([]json.RawMessage, len(sums))
 	for i, c := range sums {
 		var err error
-		if lines[i], err = json.Marshal(c); err != nil {
+		lines[i], err = json.Marshal(c)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -39,7 +39,8 @@ func eventsCommand() command {
 				case bulk == (len(args) > 1):
 					return usageError("pass either event IDs, or filters or -all")
 				}
-				if r.Since, err = s.moment("-since", r.Since); err != nil {
+				r.Since, err = s.moment("-since", r.Since)
+				if err != nil {
 					return err
 				}
 				if err := s.needReason(ctx, reason); err != nil {

@@ -62,7 +62,8 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 	}
 	if len(users) == 1 && err == nil {
 		var p person.Profile
-		if p, err = s.profile(ctx, users[0], explainedNotices); err == nil && f.isAbout(&p) {
+		p, err = s.profile(ctx, users[0], explainedNotices)
+		if err == nil && f.isAbout(&p) {
 			if noJob != nil { // scripts rely on the exit code
 				noJob = &failure{exitNotFound, "a user matches " + f.given + ", but no job does"}
 			}
@@ -125,7 +126,8 @@ func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) 
 	}
 	raw := json.RawMessage(`{}`)
 	if f.job != nil {
-		if raw, err = s.get(ctx, "/notifications/"+f.job.ID+"/explain", new(api.Explanation)); err != nil {
+		raw, err = s.get(ctx, "/notifications/"+f.job.ID+"/explain", new(api.Explanation))
+		if err != nil {
 			return err
 		}
 	}
@@ -197,7 +199,8 @@ func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string
 		}
 	case "provider_left_alone", "circuit_open", "throttled":
 		if string(c.JobID) == j.ID && j.LastError != "" {
-			text, do = text+lastError(j.LastError), adviceAfterError(c)
+			text = text + lastError(j.LastError)
+			do = adviceAfterError(c)
 		}
 	case "event_waiting", "event_parked", "receiver_disabled":
 		text += lastError(c.Reason)
@@ -209,7 +212,8 @@ func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string
 	if id := string(c.JobID); id != "" && id != j.ID {
 		var other job
 		if _, err := s.get(ctx, "/notifications/"+id, &other); err == nil && other.LastError != "" {
-			text, do = text+lastError(other.LastError), adviceAfterError(c)+" See also: notifyq explain "+id
+			text = text + lastError(other.LastError)
+			do = adviceAfterError(c) + " See also: notifyq explain " + id
 		}
 	}
 	if !c.Until.IsZero() && !timeOfAPI.MatchString(c.Text) {

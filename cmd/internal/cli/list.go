@@ -49,7 +49,8 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 		return err
 	}
 	if hasSpellings(f.Recipient) && f.Query+f.ProviderID == "" {
-		f.Query, f.Recipient = f.Recipient, ""
+		f.Query = f.Recipient
+		f.Recipient = ""
 	}
 	found, more, err := s.listExactly(ctx, f, limit)
 	switch {
@@ -80,7 +81,8 @@ func (s *session) listExactly(ctx context.Context, f filter, limit int) (found i
 			failed = s.object(j.raw)
 			return failed == nil
 		}
-		if jobs = append(jobs, *j); len(jobs) == maxPage { // print page by page so that output starts early
+		jobs = append(jobs, *j)
+		if len(jobs) == maxPage { // print page by page so that output starts early
 			print()
 		}
 		return true
@@ -261,7 +263,8 @@ func (t *tail) printJob(j *job) error {
 		line += ": " + string(why)
 	}
 	at := j.endedAt().In(t.now().Location()).Format("15:04:05 ")
-	line, status := plain(line), j.shownStatus()
+	line = plain(line)
+	status := j.shownStatus()
 	if t.width > 0 {
 		line = cut(line, t.width-len(at)-len(status))
 	}

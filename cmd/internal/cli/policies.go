@@ -95,7 +95,8 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 	case "show":
 		raw, err = s.get(ctx, path+query.Encode(), &p)
 	case "update", "set":
-		if raw, err = s.policyRequest(ctx, given, reason); err == nil {
+		raw, err = s.policyRequest(ctx, given, reason)
+		if err == nil {
 			raw, err = s.request(ctx, policyMethods[action], path+query.Encode(), raw, &p)
 		}
 		if err == nil {
@@ -128,7 +129,8 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 		if p.InheritedExpireAfterSeconds > 0 {
 			s.warn("The default policy's expiry of " + count(p.InheritedExpireAfterSeconds, "second") + " also applies.")
 		}
-		if raw, err = json.Marshal((*api.StoredPolicy)(&p).Policy()); err == nil {
+		raw, err = json.Marshal((*api.StoredPolicy)(&p).Policy())
+		if err == nil {
 			err = s.object(raw)
 		}
 	}
@@ -168,7 +170,8 @@ func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Val
 	for more := true; more && err == nil; {
 		var page api.PolicyDryRun
 		_, err = s.request(ctx, http.MethodPost, "/policies/"+url.PathEscape(args[1])+"/dry-run?"+query.Encode(), body, &page)
-		total, more = total+page.Expired, page.NextCursor != ""
+		total = total + page.Expired
+		more = page.NextCursor != ""
 		query.Set("cursor", string(page.NextCursor))
 	}
 	if err != nil {

@@ -180,7 +180,8 @@ func (s *session) connect(local bool) (err error) {
 	if local {
 		return nil
 	}
-	if s.client, err = newClient(s.url, s.keyFile, s.env); err != nil {
+	s.client, err = newClient(s.url, s.keyFile, s.env)
+	if err != nil {
 		return err
 	}
 	var last string // a command may count first, or poll

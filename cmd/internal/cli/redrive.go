@@ -67,7 +67,8 @@ func redriveCommand() command {
 					"-created-since": &r.CreatedSince,
 					"-created-until": &r.CreatedUntil,
 				} {
-					if *text, err = s.moment(name, *text); err != nil {
+					*text, err = s.moment(name, *text)
+					if err != nil {
 						return err
 					}
 				}
@@ -79,7 +80,8 @@ func redriveCommand() command {
 
 // suggestStatus prints a hint if the filters would match jobs in the other redrivable status.
 func (s *session) suggestStatus(ctx context.Context, r api.StartRedrive) {
-	if r.Status = map[string]string{"DEAD_LETTERED": "FAILED", "FAILED": "DEAD_LETTERED"}[r.Status]; r.Status == "" {
+	r.Status = map[string]string{"DEAD_LETTERED": "FAILED", "FAILED": "DEAD_LETTERED"}[r.Status]
+	if r.Status == "" {
 		return
 	}
 	s.onWarning = nil // it would be about the jobs in the other status

@@ -61,7 +61,8 @@ func replayCommand() command {
 }
 
 func (s *session) readHistory(h *journal.History, path string, vendorLog bool) error {
-	from, before := s.Stdin, len(h.Events)+len(h.Unclear)
+	from := s.Stdin
+	before := len(h.Events) + len(h.Unclear)
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
@@ -128,8 +129,10 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 			t.Unmatched += c.Unmatched
 			t.Failed += c.Failed
 		}
-		total.Unmatched, total.Failed = append(total.Unmatched, part.Unmatched...), append(total.Failed, part.Failed...)
-		total.Ignored, rest = total.Ignored+part.Ignored, rest[n:]
+		total.Unmatched = append(total.Unmatched, part.Unmatched...)
+		total.Failed = append(total.Failed, part.Failed...)
+		total.Ignored = total.Ignored + part.Ignored
+		rest = rest[n:]
 	}
 	return s.printReplayed(&total)
 }

@@ -59,7 +59,8 @@ func (f *filter) bind(flags *flag.FlagSet) {
 
 // parseTimes converts the time flags to the API's format.
 func (f *filter) parseTimes(s *session) (err error) {
-	if f.Since, err = s.moment("-since", f.Since); err == nil {
+	f.Since, err = s.moment("-since", f.Since)
+	if err == nil {
 		f.Until, err = s.moment("-until", f.Until)
 	}
 	if err == nil {
@@ -101,7 +102,8 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 			return f.Cursor != "", nil
 		}
 		if len(page.Items) < f.Limit && !page.ScannedTo.IsZero() {
-			if short++; short == longScan {
+			short++
+			if short == longScan {
 				s.warn("Searched back to " + s.clock(page.ScannedTo) + ", and still searching. To narrow the search, use notifyq list -since.")
 			}
 		}
@@ -146,10 +148,12 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 		}
 		what = "ID, " + what
 	}
-	f.given, f.tenant = given, tenant
+	f.given = given
+	f.tenant = tenant
 	err = s.findBy(ctx, &f, filter{Query: given})
 	if f.job != nil && onlyKeyPrefix(f.job, given) { // order-1 must not select order-17
-		if err = s.findNotice(ctx, &f); f.job == nil && !isTemporary(err) {
+		err = s.findNotice(ctx, &f)
+		if f.job == nil && !isTemporary(err) {
 			err = s.findBy(ctx, &f, filter{ProviderID: given})
 		}
 	}
@@ -174,7 +178,8 @@ func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 	})
 	if len(jobs) > 0 {
 		slices.SortStableFunc(jobs, func(a, b job) int { return b.CreatedAt.Compare(a.CreatedAt.Time) })
-		f.job, f.others = &jobs[0], jobs[1:]
+		f.job = &jobs[0]
+		f.others = jobs[1:]
 	}
 	return err
 }
@@ -185,7 +190,8 @@ func (s *session) findNotice(ctx context.Context, f *found) error {
 	if err := s.findBy(ctx, f, filter{Query: prefix}); f.job == nil || err != nil {
 		return err
 	}
-	f.notice, f.given = f.given, prefix
+	f.notice = f.given
+	f.given = prefix
 	f.more = len(f.others)+1 == maxByPrefix
 	return nil
 }

@@ -64,7 +64,8 @@ func sendCommand() command {
 			flags.StringVar(&r.tenant, "tenant", "", "schedule for this `tenant`, with a key that has the scope tenants")
 			r.register(flags)
 			return func(s *session, ctx context.Context, args []string) (err error) {
-				if r.Recipient, err = one(args, "recipient"); err != nil {
+				r.Recipient, err = one(args, "recipient")
+				if err != nil {
 					return err
 				}
 				if err := rejectEmpty(flags, "tenant"); err != nil {
@@ -183,7 +184,8 @@ func (r *sendRequest) complete(s *session) (err error) {
 	case r.fallbackFlag == "":
 		return nil
 	}
-	if r.Fallback, err = s.readPayload(r.fallbackFlag); err != nil {
+	r.Fallback, err = s.readPayload(r.fallbackFlag)
+	if err != nil {
 		return usageError("-fallback: %s", err)
 	}
 	return nil

@@ -42,14 +42,17 @@ func (s *session) senders(ctx context.Context, action, path string, senders []st
 	case "show":
 		raw, err = s.get(ctx, path, &list)
 	case "set":
-		if err = s.needReason(ctx, reason); err == nil {
+		err = s.needReason(ctx, reason)
+		if err == nil {
 			raw, err = s.request(ctx, http.MethodPut, path, struct {
 				Senders []string `json:"senders"`
 				Reason  string   `json:"reason"`
 			}{senders, *reason}, &list)
 		}
 	case "delete":
-		if none, err = "Deleted the stored list.", s.needReason(ctx, reason); err == nil {
+		none = "Deleted the stored list."
+		err = s.needReason(ctx, reason)
+		if err == nil {
 			raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &list)
 		}
 	default:

@@ -61,7 +61,8 @@ const endless = 1000
 
 // jobFacts prints a job's details.
 func (s *session) jobFacts(j *job) {
-	due, next := "", ""
+	due := ""
+	next := ""
 	if !j.ScheduledAt.Equal(j.CreatedAt.Time) {
 		due = s.exact(j.ScheduledAt.Time)
 	}
@@ -81,7 +82,8 @@ func (s *session) jobFacts(j *job) {
 	if j.RedriveCount > 0 {
 		attempts += fmt.Sprintf("; redriven %s, most recently at %s", count(j.RedriveCount, "time"), s.exact(j.LastRedrivenAt.Time))
 	}
-	notice, why := jobtext.CallerKey(j.IdempotencyKey), j.cancellation()
+	notice := jobtext.CallerKey(j.IdempotencyKey)
+	why := j.cancellation()
 	if notice == j.IdempotencyKey {
 		notice = ""
 	}

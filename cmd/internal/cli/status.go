@@ -57,10 +57,12 @@ func (s *session) status(ctx context.Context, args []string) (err error) {
 	}
 	var raw overview
 	var h health
-	if raw.Health, err = s.get(ctx, "/status", &h); err != nil {
+	raw.Health, err = s.get(ctx, "/status", &h)
+	if err != nil {
 		return explainMissingRoute(err)
 	}
-	if raw.Channels, err = channelList(raw.Health); err != nil {
+	raw.Channels, err = channelList(raw.Health)
+	if err != nil {
 		return err
 	}
 	var d details
@@ -112,13 +114,15 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
 	var counts metrics
 	if body, err := s.get(ctx, "/metrics", &counts); err == nil { // some deployments block /metrics
 		counts.age = s.header.Get("Age")
-		raw.Metrics, d.counts = body, &counts
+		raw.Metrics = body
+		d.counts = &counts
 	}
 	return d
 }
 
 func (s *session) printStatus(h *health, d *details) {
-	recent, counts := s.recentRedrives(d.redrives.Items), d.counts
+	recent := s.recentRedrives(d.redrives.Items)
+	counts := d.counts
 	s.printProblems(h, recent)
 	s.printRedrives(recent)
 	if counts != nil {
@@ -289,7 +293,8 @@ func (h *health) listed() (problems []problem, omitted int) {
 	groups := 0
 	for _, p := range h.Problems {
 		if p.Code == "jobs_failed" {
-			if groups++; groups > maxListed {
+			groups++
+			if groups > maxListed {
 				continue
 			}
 		}
@@ -344,7 +349,8 @@ const maxHolds = 10
 func (s *session) holdTable(holds []api.Hold) {
 	rows := make([][]string, min(len(holds), maxHolds))
 	for i := range rows {
-		h, state := &holds[i], "rate lowered"
+		h := &holds[i]
+		state := "rate lowered"
 		if h.CircuitOpen {
 			state = "circuit open"
 		}

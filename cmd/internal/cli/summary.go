@@ -29,7 +29,8 @@ func (s *session) explainNotice(ctx context.Context, f *found) error {
 	if err != nil {
 		return err
 	}
-	users, tenants := map[userKey]bool{}, map[string]bool{}
+	users := map[userKey]bool{}
+	tenants := map[string]bool{}
 	for i := range jobs {
 		j := &jobs[i]
 		tenants[j.Tenant] = true
@@ -60,8 +61,10 @@ func (s *session) explainNotice(ctx context.Context, f *found) error {
 //
 // The API finds only the first maxByPrefix jobs by their key. The others are picked from the jobs of the surrounding periods.
 func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complete bool, err error) {
-	jobs, complete = f.jobs(), true
-	known, others := map[string]bool{}, map[string]job{}
+	jobs = f.jobs()
+	complete = true
+	known := map[string]bool{}
+	others := map[string]job{}
 	for i := range jobs {
 		known[jobs[i].ID] = true
 	}
@@ -148,7 +151,8 @@ func (k summaryKey) needsAttention() bool {
 
 // summarize counts jobs by channel, outcome and reason.
 func (s *session) summarize(ctx context.Context, jobs []job) ([]summaryRow, error) {
-	rows, lookups := map[summaryKey]summaryRow{}, map[string]int{}
+	rows := map[summaryKey]summaryRow{}
+	lookups := map[string]int{}
 	for i := range jobs {
 		j := &jobs[i]
 		key := summaryKey{channel: j.Channel, outcome: j.shownStatus(), reason: j.ending()}
@@ -157,7 +161,8 @@ func (s *session) summarize(ctx context.Context, jobs []job) ([]summaryRow, erro
 		}
 		if j.DigestID != "" || j.Status == "PENDING" || j.Status == "PROCESSING" {
 			key.reason = "Not looked up, because there are too many"
-			if lookups[key.channel]++; lookups[key.channel] <= maxLookups {
+			lookups[key.channel]++
+			if lookups[key.channel] <= maxLookups {
 				if err := s.lookUp(ctx, j, &key); hasStatus(err, http.StatusNotFound) {
 					key.reason = "No longer stored"
 				} else if err != nil {
@@ -198,7 +203,8 @@ func (s *session) lookUp(ctx context.Context, j *job, key *summaryKey) error {
 		return err
 	}
 	latest := &job{Job: e.Job} // it may have finished since the search
-	key.outcome, key.reason = latest.shownStatus(), latest.ending()
+	key.outcome = latest.shownStatus()
+	key.reason = latest.ending()
 	if latest.endedAt().IsZero() && len(e.Causes) > 0 {
 		key.reason = waitReason(&e)
 	}

@@ -67,7 +67,8 @@ func suppressionsCommand() command {
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				action := "list"
 				if len(args) > 0 {
-					action, args = args[0], args[1:]
+					action = args[0]
+					args = args[1:]
 				}
 				if err := cmp.Or(rejectEmpty(flags, "channel", "tenant", "category", "type", "since", "until", "expires"), r.parse(s, args)); err != nil {
 					return err
@@ -90,11 +91,13 @@ func suppressionsCommand() command {
 
 func (r *suppressionRequest) parse(s *session, args []string) (err error) {
 	if len(args) > 0 {
-		if r.Address = args[0]; len(args) > 1 || r.Address == "" {
+		r.Address = args[0]
+		if len(args) > 1 || r.Address == "" {
 			return usageError("expected one address; quote it if it contains spaces")
 		}
 	}
-	if r.Since, err = s.moment("-since", r.Since); err == nil {
+	r.Since, err = s.moment("-since", r.Since)
+	if err == nil {
 		r.Until, err = s.moment("-until", r.Until)
 	}
 	return err

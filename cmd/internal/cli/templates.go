@@ -95,7 +95,8 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 }
 
 func (s *session) printFindings(dir string, findings []templates.Finding, strict bool) error {
-	counts, colours := map[slog.Level]int{}, map[slog.Level]colour{slog.LevelError: red, slog.LevelWarn: yellow}
+	counts := map[slog.Level]int{}
+	colours := map[slog.Level]colour{slog.LevelError: red, slog.LevelWarn: yellow}
 	for _, f := range findings {
 		counts[f.Severity]++
 		if !s.json {

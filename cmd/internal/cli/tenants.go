@@ -31,7 +31,8 @@ func limitsCommand() command {
 		example: "notifyq limits set acme -rate 50 -daily EMAIL=10000 -reason upgrade",
 		access:  "the scope read. Changes need the scope operate, and access to all tenants",
 		prepare: func(flags *flag.FlagSet) run {
-			change, reason := bindLimits(flags), bindReason(flags)
+			change := bindLimits(flags)
+			reason := bindReason(flags)
 			defaults := flags.Bool("defaults", false, "show, set or delete the default limits, instead of one tenant's")
 			return func(s *session, ctx context.Context, args []string) error {
 				switch {
@@ -165,12 +166,14 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 		if action != "set" {
 			change.Paused = new(action == "pause")
 		}
-		if err = s.needReason(ctx, reason); err == nil {
+		err = s.needReason(ctx, reason)
+		if err == nil {
 			change.Reason = *reason
 			raw, err = s.request(ctx, http.MethodPatch, path, change, &l)
 		}
 	case "delete":
-		if err = s.needReason(ctx, reason); err == nil {
+		err = s.needReason(ctx, reason)
+		if err == nil {
 			raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &l)
 		}
 	default:
@@ -250,7 +253,8 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 	})
 	flags.BoolFunc("count-copies", "make quotas count each cc and bcc address; -count-copies=false stops that", func(text string) error {
 		on, err := strconv.ParseBool(text)
-		c.given, c.CountCopies = true, &on
+		c.given = true
+		c.CountCopies = &on
 		if err != nil {
 			return errors.New("must be true or false")
 		}
@@ -288,7 +292,8 @@ func (c *limitsChange) setHorizon(text string) bool {
 func (c *limitsChange) setQuota(member, text string) bool {
 	channel, value, _ := strings.Cut(text, "=")
 	n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
-	if channel = strings.TrimSpace(channel); c.Quotas[channel] == nil {
+	channel = strings.TrimSpace(channel)
+	if c.Quotas[channel] == nil {
 		c.Quotas[channel] = map[string]int64{}
 	}
 	c.Quotas[channel][member] = n
@@ -391,7 +396,8 @@ func tenantsCommand() command {
 var tenantColumns = []column{{name: "TENANT"}, {name: "STATE"}, {name: "BACKLOG"}, {name: "SENT TODAY", minWidth: 16}, {name: "SENT THIS MONTH", minWidth: 16}}
 
 func tenantRow(t *api.TenantSummary) []string {
-	state, backlog := "active", number(t.Backlog)
+	state := "active"
+	backlog := number(t.Backlog)
 	if t.Limits.Paused {
 		state = "paused"
 	}
@@ -467,7 +473,8 @@ func (s *session) showPurge(ctx context.Context, path string, follow bool) (err 
 	var p api.Purge
 	var raw json.RawMessage
 	for {
-		if raw, err = s.get(ctx, path, &p); err != nil {
+		raw, err = s.get(ctx, path, &p)
+		if err != nil {
 			return err
 		}
 		if p.State == api.PurgeDone || !follow {

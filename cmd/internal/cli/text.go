@@ -82,7 +82,8 @@ func cut(text string, limit int) string {
 	}
 	n := 1 // for the dots
 	for i, r := range text {
-		if n += columnsOf(r); n > limit {
+		n += columnsOf(r)
+		if n > limit {
 			return text[:i] + "…"
 		}
 	}

@@ -30,7 +30,8 @@ func usersCommand() command {
 		example: "notifyq users list -tenant acme",
 		access:  "the scopes read and users. export also needs reveal, and erase needs operate",
 		prepare: func(flags *flag.FlagSet) run {
-			tenant, reason := bindTenantChoice(flags), bindReason(flags)
+			tenant := bindTenantChoice(flags)
+			reason := bindReason(flags)
 			limit := flags.Int("limit", 0, "maximum `number` of users to list (default 50), or of notices to show (default 10)")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			return func(s *session, ctx context.Context, args []string) error {
@@ -134,7 +135,8 @@ func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantCh
 			}
 			found = append(found, u)
 		}
-		if cursor = page.NextCursor; err != nil || cursor == "" || len(found) == limit {
+		cursor = page.NextCursor
+		if err != nil || cursor == "" || len(found) == limit {
 			return found, cursor != "", err
 		}
 	}
@@ -235,7 +237,8 @@ func (s *session) profile(ctx context.Context, u userKey, limit int) (p person.P
 		var page person.Profile
 		_, err = s.get(ctx, u.path("explain", "cursor", p.NextCursor, "limit", strconv.Itoa(min(limit-len(p.Notices), 50))), &page)
 		page.Notices = slices.Insert(page.Notices, 0, p.Notices...)
-		if p = page; err != nil || p.NextCursor == "" || len(p.Notices) >= limit {
+		p = page
+		if err != nil || p.NextCursor == "" || len(p.Notices) >= limit {
 			return p, err
 		}
 	}
@@ -263,7 +266,8 @@ func (s *session) printProfile(p *person.Profile) {
 	for _, n := range p.Notices {
 		s.println(n.Key + " (" + cmp.Or(n.Category, "no category") + "), " + s.clock(n.At))
 		for _, o := range n.Outcomes {
-			status, line := o.Status, string(o.Channel)
+			status := o.Status
+			line := string(o.Channel)
 			if person.Undelivered(&o) {
 				status += " (" + o.Code + ")"
 			}

@@ -85,7 +85,8 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 	case len(args) != 2 || args[1] == "":
 		return usageError("%s needs one endpoint name", args[0])
 	default:
-		action, c.name = args[0], args[1]
+		action = args[0]
+		c.name = args[1]
 	}
 	err := cmp.Or(rejectEmpty(flags, "tenant", "to", "events", "event", "state", "since", "until"), checkWebhookFlags(flags, action))
 	if err == nil && !slices.Contains([]string{"list", "show", "deliveries"}, action) {

@@ -21,7 +21,8 @@ import (
 // Run serves until ctx is done and then deletes the temporary database, if any. It writes user messages to d.Stdout and
 // logs to d.Stderr.
 func Run(ctx context.Context, d app.Development) error {
-	s, show := d.Settings, screen{d.Stdout}
+	s := d.Settings
+	show := screen{d.Stdout}
 	// Listen first: if the port is in use, there is no need to start a database.
 	listener, err := httpserver.Listen(ctx, net.JoinHostPort(s.Host, strconv.Itoa(s.Port)))
 	if err != nil {

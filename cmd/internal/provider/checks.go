@@ -26,7 +26,8 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 		cfg.Payloads[channel] = c.payload
 		cfg.Recipients[channel] = c.recipient
 		validators[channel] = c.notification
-		emails[channel], withoutPayload[string(channel)] = c.isEmail, c.withoutPayload
+		emails[channel] = c.isEmail
+		withoutPayload[string(channel)] = c.withoutPayload
 	}
 	core.Of(&cfg).AcceptsRecipient = func(tenant, channel, recipient string) bool {
 		check := withoutPayload[channel]
@@ -68,7 +69,8 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 	var kinds []string
 	for _, name := range s.FailoverOf(channel) {
 		if kind := settings.KindOf(name); !slices.Contains(kinds, kind) { // providers of one kind have the same checks
-			shared, kinds = shared.and(checksOf(s, kind)), append(kinds, kind)
+			shared = shared.and(checksOf(s, kind))
+			kinds = append(kinds, kind)
 		}
 	}
 	tenants, names := s.Own[channel].Tenants, s.ProvidersOf(channel)
@@ -134,7 +136,8 @@ func (c checks) validate(n notifyq.Notification) (err error) {
 func checksOf(s settings.Settings, name string) (c checks) {
 	var medium notifyq.Channel
 	if name == settings.ProviderSMTP {
-		medium, c.payload = notifyq.ChannelEmail, smtp.Check
+		medium = notifyq.ChannelEmail
+		c.payload = smtp.Check
 	} else if vendor := vendors.Find(name); vendor != nil {
 		medium, c = vendor.Channel, checks{
 			payload:      vendor.Payload,

@@ -40,7 +40,8 @@ func refusals(s settings.Settings, d notifyq.Delivery) (found []inbox.Refusal) {
 		for _, reason := range reasons {
 			i := slices.IndexFunc(found, func(r inbox.Refusal) bool { return r.Reason == reason })
 			if i < 0 {
-				i, found = len(found), append(found, inbox.Refusal{Reason: reason})
+				i = len(found)
+				found = append(found, inbox.Refusal{Reason: reason})
 			}
 			found[i].Providers = append(found[i].Providers, name)
 		}

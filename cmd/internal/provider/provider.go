@@ -54,7 +54,8 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 			if err != nil {
 				return Set{}, fmt.Errorf("%s: %w", s.NamedBy(name), err)
 			}
-			made[name], set.made = p, append(set.made, p)
+			made[name] = p
+			set.made = append(set.made, p)
 		}
 		set.Channels[channel] = channelConfig(s, channel, made, logger)
 	}
@@ -152,7 +153,8 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 		if err != nil {
 			return nil, fmt.Errorf("SMTP_URL: %w", err)
 		}
-		cfg.From, cfg.Senders = s.SMTPFrom, s.EmailSenders
+		cfg.From = s.SMTPFrom
+		cfg.Senders = s.EmailSenders
 		if s.SMTPTokenURL != "" {
 			cfg.Tokens = newTokens(s)
 		}

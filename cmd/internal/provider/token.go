@@ -93,7 +93,8 @@ func (t *tokens) request(ctx context.Context) (*oauth2.Token, error) {
 	if err == nil || unquoted.ClientSecret == t.cfg.ClientSecret || !notifyq.IsMisconfigured(tokenError(ctx, err)) {
 		return token, err
 	}
-	if token, err = unquoted.Token(ctx); err == nil {
+	token, err = unquoted.Token(ctx)
+	if err == nil {
 		t.cfg = unquoted
 	}
 	return token, err

@@ -74,7 +74,8 @@ func (c *checker) readAccounts() (rows []setting) {
 // readAccount applies a provider's usual rules to the account's variables. The account starts with only the shared
 // settings, so that it cannot inherit another account's credentials.
 func (c *checker) readAccount(a *account) []setting {
-	s, kind := c.s, KindOf(a.name)
+	s := c.s
+	kind := KindOf(a.name)
 	own := &Settings{
 		EmailSenders:      s.EmailSenders,
 		RecipientCountry:  s.RecipientCountry,
@@ -114,7 +115,8 @@ func (c *checker) readAccount(a *account) []setting {
 		sub.checkProvider()
 		sub.checkVendors()
 		c.problems = append(c.problems, sub.problems...)
-		s.Warnings, s.more = append(s.Warnings, own.Warnings...), append(s.more, shown(prefixed)...)
+		s.Warnings = append(s.Warnings, own.Warnings...)
+		s.more = append(s.more, shown(prefixed)...)
 	}
 	return prefixed
 }

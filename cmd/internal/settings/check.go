@@ -136,7 +136,8 @@ func (c *checker) checkTokens() {
 }
 
 func (c *checker) checkWebhook() {
-	urlGiven, secretGiven := c.given["WEBHOOK_URL"] != "", c.given["WEBHOOK_SECRET"] != ""
+	urlGiven := c.given["WEBHOOK_URL"] != ""
+	secretGiven := c.given["WEBHOOK_SECRET"] != ""
 	switch {
 	case urlGiven && !secretGiven:
 		c.add("WEBHOOK_SECRET", "is required with WEBHOOK_URL so that the receiver can authenticate events")

@@ -61,7 +61,8 @@ func (s Settings) apiDefaults(role Role) (all []notifyq.Setting) {
 
 // channelValues returns the settings that decide how a channel's messages are sent, by name.
 func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]string {
-	variable, names := channelSetting(channel), s.ProvidersOf(channel)
+	variable := channelSetting(channel)
+	names := s.ProvidersOf(channel)
 	uses := func(medium notifyq.Channel) bool {
 		return channel == medium || slices.ContainsFunc(names, func(name string) bool { return homeOf(KindOf(name)) == medium })
 	}

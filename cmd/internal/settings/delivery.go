@@ -215,7 +215,8 @@ func vendorRow(v *vendors.Vendor, s vendors.Setting, set vendors.Values) setting
 		set[s.Name] = given
 		return nil
 	}, func() string { return set[s.Name] }}, meaning)
-	made.group, made.secret = groupOf(v.Name), s.Secret
+	made.group = groupOf(v.Name)
+	made.secret = s.Secret
 	return made
 }
 

@@ -47,9 +47,11 @@ func CommonHelp(w io.Writer, role Role) {
 // Help prints every environment variable with its default, the binary that reads it, its description and allowed values.
 func Help(w io.Writer) {
 	rows := everything()
-	names, fallbacks := 0, 0
+	names := 0
+	fallbacks := 0
 	for i := range rows {
-		names, fallbacks = max(names, len(rows[i].name)), max(fallbacks, len(rows[i].fallback))
+		names = max(names, len(rows[i].name))
+		fallbacks = max(fallbacks, len(rows[i].fallback))
 	}
 	group := ""
 	for i := range rows {

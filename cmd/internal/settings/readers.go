@@ -59,7 +59,8 @@ type Ignored struct {
 // IgnoredBy returns the variables in environ that have no effect on the role's binary. It omits those that have their
 // default value. s is the result of Load.
 func (s Settings) IgnoredBy(role Role, environ []string) (found Ignored) {
-	given, rows := lookup(environ), table(&s)
+	given := lookup(environ)
+	rows := table(&s)
 	own, _ := channelRows(&s, rows)
 	for _, row := range slices.Concat(rows, own, allowedRows(&s, s.Channels...),
 		vendorRows(vendors.Values{}, func(vendor string) bool { return s.NamedBy(vendor) != "" })) {
@@ -72,7 +73,8 @@ func (s Settings) IgnoredBy(role Role, environ []string) (found Ignored) {
 		case row.name == "API_KEYS", row.secret && strings.HasPrefix(row.group, groupOf("")):
 			found.Shared = true
 		case text != row.fallback:
-			found.Names, found.Reader = append(found.Names, row.name), reader
+			found.Names = append(found.Names, row.name)
+			found.Reader = reader
 		}
 	}
 	return found

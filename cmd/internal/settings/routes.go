@@ -85,7 +85,8 @@ func tenantProviders(into *map[string]string) value {
 		found := make(map[string]string, len(entries))
 		for i, entry := range entries {
 			tenant, name, ok := strings.Cut(entry, "=")
-			tenant, name = secrets.Clean(tenant), secrets.Clean(name)
+			tenant = secrets.Clean(tenant)
+			name = secrets.Clean(name)
 			switch err := checkProviderName(name); {
 			case !ok || tenant == "":
 				return fmt.Errorf("entry %d must have the form TENANT=PROVIDER", i+1)
@@ -125,7 +126,8 @@ func (c *checker) readRoutes() (all []setting) {
 			c.read(rows)
 			c.checkLimits(prefix, limits)
 			limits.Timeout = cmp.Or(limits.Timeout, c.s.TimeoutOf(channel))
-			c.s.Routes[channel][name], all = limits, append(all, rows...)
+			c.s.Routes[channel][name] = limits
+			all = append(all, rows...)
 		}
 	}
 	return all

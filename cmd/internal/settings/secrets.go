@@ -55,7 +55,8 @@ func (s *setting) cleans(text string) bool {
 
 // keptVerbatim marks a user-chosen secret, whose quotes may be part of it.
 func (s setting) keptVerbatim() setting {
-	s.secret, s.verbatim = true, true
+	s.secret = true
+	s.verbatim = true
 	return s
 }
 

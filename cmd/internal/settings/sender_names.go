@@ -28,7 +28,8 @@ func senderNames(into *map[string]string) value {
 		for _, entry := range strings.FieldsFunc(given, func(r rune) bool { return r == ';' || r == '\n' }) {
 			tenant, name, named := strings.Cut(entry, "=")
 			if !named {
-				tenant, name = "", entry
+				tenant = ""
+				name = entry
 			}
 			switch tenant, name = strings.TrimSpace(tenant), strings.TrimSpace(name); {
 			case !named && name == "":

@@ -64,7 +64,8 @@ func splitSenders(text string) (map[string][]string, error) {
 	for i, list := range strings.FieldsFunc(text, func(r rune) bool { return r == ';' || r == '\n' || r == '\r' }) {
 		tenant, entries, named := strings.Cut(list, "=")
 		if !named {
-			tenant, entries = "", list
+			tenant = ""
+			entries = list
 		}
 		if strings.Contains(tenant, ",") || strings.Contains(entries, "=") {
 			return nil, errors.New("must separate the tenants' lists with semicolons, " + sendersForm)

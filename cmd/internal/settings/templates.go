@@ -30,7 +30,8 @@ func urlSchemes(into *[]string) value {
 
 // checkTemplates validates cfg without reading a file.
 func checkTemplates(cfg templates.Config) error {
-	cfg.FS, cfg.Reload = embed.FS{}, true
+	cfg.FS = embed.FS{}
+	cfg.Reload = true
 	if _, err := templates.New(cfg); err != nil {
 		return ruleOf(err)
 	}

@@ -138,7 +138,8 @@ var accountLabel = regexp.MustCompile(`([a-z][a-z0-9]*)_[a-z]+`)
 
 // withoutChannels omits the variables that belong only to channels that were not loaded.
 func withoutChannels(given map[string]string, configured, loaded []notifyq.Channel) map[string]string {
-	kept, rest := prefixesOf(given, loaded), maps.Clone(given)
+	kept := prefixesOf(given, loaded)
+	rest := maps.Clone(given)
 	for _, prefix := range prefixesOf(given, configured) {
 		if !slices.Contains(kept, prefix) {
 			maps.DeleteFunc(rest, func(name, _ string) bool { return strings.HasPrefix(name+"_", prefix+"_") })
@@ -225,7 +226,8 @@ func nearest(name string, rows []setting) (found string) {
 			continue
 		}
 		if d := suggest.Distance(strings.ToUpper(name), known); d < least {
-			least, found = d, known
+			least = d
+			found = known
 		}
 	}
 	return found

@@ -29,10 +29,12 @@ func origins(into *[]string) value {
 		var all []string
 		for origin := range strings.SplitSeq(strings.ToLower(given), ",") {
 			var err error
-			if origin = strings.TrimSpace(origin); origin != "*" {
+			origin = strings.TrimSpace(origin)
+			if origin != "*" {
 				origin, err = baseurl.Parse(origin)
 			}
-			if all = append(all, origin); err != nil || strings.Count(origin, "/") > 2 || len(all) > most {
+			all = append(all, origin)
+			if err != nil || strings.Count(origin, "/") > 2 || len(all) > most {
 				return errors.New("must be * or up to 100 comma-separated origins without a path, such as https://app.example.com")
 			}
 		}

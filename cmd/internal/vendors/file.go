@@ -14,7 +14,8 @@ func file(beginning string, fix func(contents string) string) func(given string)
 		contents := strings.TrimSpace(given)
 		if !strings.HasPrefix(contents, beginning) {
 			var err error
-			if contents, err = secret.ReadFile(given); err != nil {
+			contents, err = secret.ReadFile(given)
+			if err != nil {
 				return "", errors.New("must be a file path, or file contents beginning with " + beginning + "; " + err.Error())
 			}
 		}
@@ -27,7 +28,8 @@ func fixJSON(text string) string {
 	var fixed strings.Builder
 	quoted := false
 	for i := 0; i < len(text); i++ {
-		c, next := text[i], text[min(i+1, len(text)-1)]
+		c := text[i]
+		next := text[min(i+1, len(text)-1)]
 		switch {
 		case c == '\\' && quoted: // with what it escapes
 			fixed.WriteByte(c)

@@ -227,7 +227,8 @@ var inURL = Values{"ses": "SES_REGION", "sns": "SNS_REGION", "twilio": "TWILIO_A
 
 // Remedy returns advice that names the settings behind a failed delivery, or "". The provider may have a label.
 func Remedy(provider string, err error) string {
-	kind, code := kindOf(provider), notifyq.CodeOf(err)
+	kind := kindOf(provider)
+	code := notifyq.CodeOf(err)
 	var endpoint interface{ MayBeWrongURL() bool }
 	if errors.As(err, &endpoint) && kind != "webpush" { // whose URL is the recipient
 		if code != "" {

@@ -101,7 +101,8 @@ func (v *Vendor) read(s Setting, given string) (value string, err error) {
 	}
 	value = given
 	if s.Open != nil {
-		if value, err = s.Open(given); err != nil {
+		value, err = s.Open(given)
+		if err != nil {
 			return "", err
 		}
 	}

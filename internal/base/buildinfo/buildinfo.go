@@ -34,7 +34,8 @@ func of(info *debug.BuildInfo) string {
 	if v := named(info.Main.Version); v != "devel" {
 		return v
 	}
-	revision, modified := "", ""
+	revision := ""
+	modified := ""
 	for _, s := range info.Settings {
 		switch {
 		case s.Key == "vcs.revision":

@@ -27,7 +27,8 @@ func (l *Locale) Format(t time.Time, pattern string) string {
 	var b strings.Builder
 	quoted := false
 	for pattern != "" {
-		c, n := pattern[0], 1
+		c := pattern[0]
+		n := 1
 		switch {
 		case strings.HasPrefix(pattern, "''"):
 			b.WriteByte(c)

@@ -21,9 +21,11 @@ func Of(text string) string {
 		if end == 0 {
 			r, size := utf8.DecodeRuneInString(rest)
 			if isBlank(r) {
-				r, rest = ' ', strings.TrimLeftFunc(rest, isBlank)
+				r = ' '
+				rest = strings.TrimLeftFunc(rest, isBlank)
 			} else {
-				rest, code = rest[size:], code && r == '='
+				rest = rest[size:]
+				code = code && r == '='
 			}
 			b.WriteRune(r)
 			continue

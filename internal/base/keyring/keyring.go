@@ -66,7 +66,8 @@ func Parse(keys []string) (*Ring, error) {
 		if err != nil {
 			return nil, err
 		}
-		if r.keys[i], err = cipher.NewGCMWithRandomNonce(block); err != nil {
+		r.keys[i], err = cipher.NewGCMWithRandomNonce(block)
+		if err != nil {
 			return nil, err
 		}
 	}

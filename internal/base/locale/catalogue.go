@@ -71,7 +71,8 @@ func Load(files map[string]string) (c *Catalogue, problems []string) {
 			problems = append(problems, err.Error())
 			continue
 		}
-		f, merged := readFile(t, object), map[string]entry{}
+		f := readFile(t, object)
+		merged := map[string]entry{}
 		maps.Copy(merged, c.languages[tag])
 		for _, key := range slices.Sorted(maps.Keys(f.entries)) {
 			e := f.finish(key)

@@ -40,7 +40,8 @@ func Direction(tag string) string {
 // Guess returns the direction of most of a text's words, or else that of the likely language. It also returns that language if the
 // text is in its right-to-left script. HTML's dir="auto" would go by the first word, which is often a brand or a name.
 func Guess(text, likely string) (dir, tag string) {
-	lead, own := 0, scriptOf(likely)
+	lead := 0
+	own := scriptOf(likely)
 	for word := range strings.FieldsSeq(text) {
 		i := strings.IndexFunc(word, unicode.IsLetter)
 		if i < 0 || strings.ContainsAny(word, "/@") { // links and addresses are Latin in every language

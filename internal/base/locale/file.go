@@ -84,7 +84,8 @@ func (f *file) splitForm(key string) (base, form string) {
 	if i < 0 || len(builtIn().languages["en"][key[:i]]) < 2 {
 		return key, anyCount
 	}
-	base, form = key[:i], key[i+1:]
+	base = key[:i]
+	form = key[i+1:]
 	forms := Forms(f.language)
 	if n, err := strconv.Atoi(form); err == nil && n >= 0 && n < len(forms) {
 		return base, forms[n]
@@ -140,7 +141,8 @@ func (f *file) addText(key, form, text string) {
 // finish returns an entry that can be used, or nil.
 func (f *file) finish(key string) entry {
 	e := f.entries[key]
-	text, plain := e[anyCount], len(e) == 1 && e[anyCount] != ""
+	text := e[anyCount]
+	plain := len(e) == 1 && e[anyCount] != ""
 	delete(e, anyCount)
 	switch {
 	case e == nil:

@@ -52,7 +52,8 @@ func Nearest(wanted string, available []string) int {
 	spoken := spokenAs(wanted)
 	for i, tag := range available {
 		score := 0
-		if tag = normalize(tag); tag == "" {
+		tag = normalize(tag)
+		if tag == "" {
 			continue
 		} else if tag == wanted {
 			return i
@@ -63,7 +64,8 @@ func Nearest(wanted string, available []string) int {
 			score += closeness(wanted, tag, score > 0) << 16
 		}
 		if score > bestScore || score == bestScore && best >= 0 && tag < normalize(available[best]) {
-			best, bestScore = i, score
+			best = i
+			bestScore = score
 		}
 	}
 	return best

@@ -45,7 +45,8 @@ func (c *Catalogue) page(prefix string, wanted []string) Page {
 			}
 		}
 	}
-	p.Lang, p.Dir = t.String(), Direction(t.String())
+	p.Lang = t.String()
+	p.Dir = Direction(t.String())
 	return p
 }
 

@@ -22,7 +22,8 @@ func Form(t language.Tag, n *big.Rat) string {
 
 // operand keeps the last digits, which are all that the rules read, and keeps a large number large.
 func operand(digits string) int {
-	if digits = strings.TrimLeft(digits, "0"); len(digits) > 8 {
+	digits = strings.TrimLeft(digits, "0")
+	if len(digits) > 8 {
 		digits = "1" + digits[len(digits)-7:]
 	}
 	n, _ := strconv.Atoi(digits) // 0 if there are none

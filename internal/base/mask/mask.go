@@ -34,7 +34,8 @@ func Keys(recipient string) func(key string) string {
 		add(digits[max(0, len(digits)-8):]) // also matches the national format
 	} else {
 		open := strings.LastIndexByte(recipient, '<') + 1
-		name, addr := recipient[:open], recipient[open:]
+		name := recipient[:open]
+		addr := recipient[open:]
 		local, _, _ := strings.Cut(addr, "@")
 		for _, text := range append([]string{addr, url.QueryEscape(addr), local}, strings.Fields(name)...) {
 			add(word.FindAllString(text, -1))

@@ -33,7 +33,8 @@ const maxBytes = 2000
 func List(entries []string) string {
 	size := 0
 	for i, entry := range entries {
-		if size += len(entry) + len("; "); size > maxBytes && i > 0 {
+		size += len(entry) + len("; ")
+		if size > maxBytes && i > 0 {
 			return fmt.Sprintf("%s; and %d more", strings.Join(entries[:i], "; "), len(entries)-i)
 		}
 	}

@@ -21,7 +21,8 @@ func Closest(name string, known []string) (closest string) {
 			d = 1
 		}
 		if d < least {
-			closest, least = candidate, d
+			closest = candidate
+			least = d
 		}
 	}
 	return closest

@@ -81,7 +81,8 @@ func isGarbled(text []byte) bool {
 	for _, r := range string(text) {
 		b, ok := charmap.Windows1252.EncodeRune(r)
 		if r <= 0xff {
-			b, ok = byte(r), true
+			b = byte(r)
+			ok = true
 		}
 		if !ok {
 			return false
@@ -89,7 +90,8 @@ func isGarbled(text []byte) bool {
 		original = append(original, b)
 	}
 	// Real text can give a rare character by chance, as "ß…" does, but neither several nor a Latin letter or a quote.
-	common, rare := 0, map[rune]bool{}
+	common := 0
+	rare := map[rune]bool{}
 	for _, r := range string(original) {
 		switch {
 		case r < utf8.RuneSelf:

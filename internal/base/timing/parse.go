@@ -62,7 +62,8 @@ func ParseDateOrTime(text string) (t time.Time, hasClock, ok bool) {
 				parts[name] = found[i]
 			}
 		}
-		if t, ok = parts.time(); ok {
+		t, ok = parts.time()
+		if ok {
 			return t, parts["hour"] != "", true
 		}
 	}
@@ -73,7 +74,8 @@ func ParseDateOrTime(text string) (t time.Time, hasClock, ok bool) {
 type timeParts map[string]string
 
 func (p timeParts) time() (time.Time, bool) {
-	month, hour := time.Month(number(p["month"])), number(p["hour"])
+	month := time.Month(number(p["month"]))
+	hour := number(p["hour"])
 	for m := time.January; month == 0 && m <= time.December; m++ {
 		if abbreviates(p["month"], m.String()) {
 			month = m
@@ -90,7 +92,8 @@ func (p timeParts) time() (time.Time, bool) {
 	}
 	zone, ok := fixedZone(p["offset"])
 	day := number(p["day"])
-	minute, second := number(p["minute"]), number(p["second"])
+	minute := number(p["minute"])
+	second := number(p["second"])
 	t := time.Date(number(p["year"]), month, day, hour, minute, second, number((p["fraction"] + "000000000")[:9]), zone)
 	// time.Date turns 30 February into a day in March.
 	exists := slices.Equal([]int{int(t.Month()), t.Day(), t.Hour(), t.Minute(), t.Second()}, []int{int(month), day, hour, minute, second})
@@ -104,7 +107,8 @@ func fixedZone(offset string) (*time.Location, bool) {
 	offset = cmp.Or(offset, "+00")
 	digits := strings.ReplaceAll(offset[1:], ":", "")
 	digits = strings.Repeat("0", len(digits)%2) + digits + "0000"
-	hours, minutes := number(digits[:2]), number(digits[2:4])
+	hours := number(digits[:2])
+	minutes := number(digits[2:4])
 	seconds := number(digits[4:6])
 	total := hours*3600 + minutes*60 + seconds
 	if total == 0 {

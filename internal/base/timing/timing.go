@@ -99,8 +99,10 @@ func (f *FullLook) Next() time.Time { return f.last.Add((fullLookShare - 1) * f.
 func (f *FullLook) Record(sent time.Time, full bool, err error) {
 	switch {
 	case full && (err == nil || f.failed):
-		f.last, f.took = time.Now(), time.Since(sent)
-		f.failed, f.untested = err != nil, err != nil
+		f.last = time.Now()
+		f.took = time.Since(sent)
+		f.failed = err != nil
+		f.untested = err != nil
 	case full:
 		f.last = time.Now()
 		f.took = 0
@@ -109,7 +111,8 @@ func (f *FullLook) Record(sent time.Time, full bool, err error) {
 	case err == nil:
 		f.untested = false
 	case f.failed:
-		f.took, f.failed = 0, false
+		f.took = 0
+		f.failed = false
 	}
 }
 

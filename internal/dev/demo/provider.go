@@ -142,7 +142,8 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 	}
 	id, repeats, err := p.accept(ctx, d.Key)
 	if code := store.Code(err); code == codeUndefinedTable || code == codeUndefinedSchema {
-		if err = p.setup(ctx); err == nil {
+		err = p.setup(ctx)
+		if err == nil {
 			id, repeats, err = p.accept(ctx, d.Key)
 		}
 	}

@@ -200,7 +200,8 @@ func (r *Receiver) verify(header http.Header, body []byte) error {
 
 // eventID reads the ID from either header. Only the first is signed, so they must agree.
 func eventID(header http.Header) (uuid.UUID, *problem) {
-	signed, plain := header.Get(signature.HeaderID), header.Get(headerEventID)
+	signed := header.Get(signature.HeaderID)
+	plain := header.Get(headerEventID)
 	switch {
 	case signed == "" && plain == "":
 		return uuid.Nil, &problem{http.StatusBadRequest, "webhook-id or X-Webhook-Event-Id is required"}

@@ -72,10 +72,12 @@ func newCluster(ctx context.Context, bin string, cfg Config) (*cluster, error) {
 
 // create makes the cluster's directory in parent, initializes its data, and starts it.
 func (c *cluster) create(ctx context.Context, parent string, makeData func(context.Context) error) (_ *cluster, err error) {
-	if c.account, err = serverAccount(); err != nil {
+	c.account, err = serverAccount()
+	if err != nil {
 		return nil, err
 	}
-	if c.folder, err = newFolder(parent, c.account); err != nil {
+	c.folder, err = newFolder(parent, c.account)
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -87,10 +89,12 @@ func (c *cluster) create(ctx context.Context, parent string, makeData func(conte
 		return nil, err
 	}
 	for range portTries {
-		if c.port, err = freePort(); err != nil {
+		c.port, err = freePort()
+		if err != nil {
 			return nil, err
 		}
-		if err = c.start(ctx); !errors.Is(err, errPortTaken) {
+		err = c.start(ctx)
+		if !errors.Is(err, errPortTaken) {
 			break
 		}
 	}

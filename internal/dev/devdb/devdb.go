@@ -136,7 +136,8 @@ func (cfg Config) withDefaults() (Config, error) {
 	case "":
 		cfg.binaries = localBinaries
 	case "always":
-		cfg.binaries, cfg.Fallbacks = func(context.Context) []string { return nil }, nil
+		cfg.binaries = func(context.Context) []string { return nil }
+		cfg.Fallbacks = nil
 	default:
 		return cfg, errors.New("devdb: " + downloadVariable + ` must be empty or "always"`)
 	}

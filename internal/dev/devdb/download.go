@@ -79,7 +79,8 @@ func downloadCache() (string, error) {
 	}
 	base, err := os.UserCacheDir()
 	if os.Geteuid() == 0 {
-		base, err = "/var/cache", nil
+		base = "/var/cache"
+		err = nil
 	}
 	return filepath.Join(base, "notifyq", "postgresql"), err
 }

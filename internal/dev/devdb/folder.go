@@ -27,11 +27,13 @@ func newFolder(parent string, who *account) (*folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	if path, err = filepath.Abs(path); err != nil {
+	path, err = filepath.Abs(path)
+	if err != nil {
 		return nil, err
 	}
 	f := &folder{path: serverPath(path), account: who}
-	if f.lock, err = lockFolder(path); err == nil {
+	f.lock, err = lockFolder(path)
+	if err == nil {
 		err = who.own(path)
 	}
 	if err != nil {

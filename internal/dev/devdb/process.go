@@ -34,7 +34,8 @@ func startProcess(cmd *exec.Cmd, logPath string) (*process, error) {
 		return nil, err
 	}
 	defer func() { _ = log.Close() }() // the program has a copy
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 
 	p := &process{cmd: cmd, done: make(chan struct{})}
 	started := make(chan error, 1)

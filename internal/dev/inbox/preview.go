@@ -55,13 +55,15 @@ type directory struct {
 func (in *Inbox) checkTemplates() *directory {
 	in.checking.Lock()
 	defer in.checking.Unlock()
-	d, cfg := &directory{files: map[string]findings{}}, in.Templates
+	d := &directory{files: map[string]findings{}}
+	cfg := in.Templates
 	d.scan(cfg.FS, ".")
 	if last := in.checked; last != nil && last.checksum == d.checksum {
 		return last
 	}
 	cfg.Logger, cfg.Reload = slog.New(slog.DiscardHandler), true // an empty directory is no error here
-	if d.set, d.err = templates.New(cfg); d.err == nil {
+	d.set, d.err = templates.New(cfg)
+	if d.err == nil {
 		d.unused = templateaccess.Unused(d.set)
 		for _, f := range d.set.Check() {
 			d.files[f.File] = append(d.files[f.File], f)
@@ -76,7 +78,8 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 	const maxDepth = 8
 	entries, _ := fs.ReadDir(fsys, dir) // loading reports what cannot be read
 	for _, entry := range entries {
-		name, base := path.Join(dir, entry.Name()), strings.ToLower(entry.Name())
+		name := path.Join(dir, entry.Name())
+		base := strings.ToLower(entry.Name())
 		var source []byte
 		switch ext := path.Ext(base); {
 		case strings.HasPrefix(base, "."):
@@ -101,7 +104,8 @@ func (p *page) showPreview(d *directory, selected string, digest bool) {
 		v.Selected = slices.Min(slices.Collect(maps.Keys(v.Files)))
 	}
 	if _, listed := v.Files[v.Selected]; !listed {
-		p.Missing, v.Selected = selected != "", ""
+		p.Missing = selected != ""
+		v.Selected = ""
 		return
 	}
 	if d.err != nil {

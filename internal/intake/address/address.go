@@ -116,7 +116,8 @@ func cleanAddress(text string) (clean, rule string) {
 			return text, ruleBlank
 		}
 		b.WriteRune(r)
-		last, gap = r, false
+		last = r
+		gap = false
 	}
 	clean = b.String()
 	if clean[0] == '@' || last == '@' {
@@ -140,7 +141,8 @@ func cleanNumber(recipient string) (clean, rule string) {
 	for _, r := range recipient {
 		switch {
 		case r >= '0' && r <= '9':
-			if digits++; digits == 1 && r == '0' {
+			digits++
+			if digits == 1 && r == '0' {
 				most += 3
 			}
 		case r == '+' && digits > 0:
@@ -175,7 +177,8 @@ func Dialled(number string) (guesses []string) {
 	}
 	guesses = []string{digits, "00" + digits, "011" + digits}
 	for i := 1; i <= 3; i++ {
-		country, national := digits[:i], digits[i:]
+		country := digits[:i]
+		national := digits[i:]
 		guesses = append(guesses, national, "0"+national, "8"+national, "+"+country+"0"+national)
 	}
 	return guesses

@@ -107,7 +107,8 @@ func punycode(label []rune) string {
 				next = min(next, r)
 			}
 		}
-		delta, from = delta+int(next-from)*(done+1), next+1
+		delta = delta + int(next-from)*(done+1)
+		from = next + 1
 		for _, r := range label {
 			if r < next {
 				delta++
@@ -129,7 +130,8 @@ func appendDelta(out []byte, delta, bias int) []byte {
 		if delta < t {
 			return append(out, punyDigits[delta])
 		}
-		out, delta = append(out, punyDigits[t+(delta-t)%(punyBase-t)]), (delta-t)/(punyBase-t)
+		out = append(out, punyDigits[t+(delta-t)%(punyBase-t)])
+		delta = (delta - t) / (punyBase - t)
 	}
 }
 

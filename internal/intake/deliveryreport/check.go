@@ -46,7 +46,8 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 		e := evidence[j.ID]
 		delay := c.delay(j.Claimed, e, now)
 		if e.Proven { // it waits only if it cannot be settled now
-			delay, proven = recheckEvery, append(proven, store.Settlement{ID: j.ID, Token: j.Token, ProviderID: e.ProviderID})
+			delay = recheckEvery
+			proven = append(proven, store.Settlement{ID: j.ID, Token: j.Token, ProviderID: e.ProviderID})
 		}
 		if delay > 0 {
 			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForReport, Delay: delay}
@@ -75,7 +76,8 @@ const expiryMargin = 2 * time.Second
 
 // delay returns how much longer a job waits. The wait takes at most half of the time that the job had left.
 func (c Check) delay(j *store.Claimed, e store.Evidence, now time.Time) time.Duration {
-	wait, waited := c.Wait(j, e.Expected), now.Sub(e.UnknownAt)
+	wait := c.Wait(j, e.Expected)
+	waited := now.Sub(e.UnknownAt)
 	if wait <= 0 || waited.Abs() >= wait || j.CancelRequested || !j.MayBeDelivered {
 		return 0
 	}

@@ -41,7 +41,8 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 		return nil
 	}
 	found, err := b.store.FindMessages(ctx, b.tx, ids, recipients, latest)
-	byID, inFlight := make(map[string][]*store.SentMessage), make(map[string][]*store.SentMessage)
+	byID := make(map[string][]*store.SentMessage)
+	inFlight := make(map[string][]*store.SentMessage)
 	seen := make(map[uuid.UUID]bool)
 	for i := range found {
 		switch m := &found[i]; {
@@ -95,10 +96,12 @@ func (r *Report) contradicts(m *store.SentMessage) bool {
 // match takes the only candidate, or else notes the candidates' tenants. A STOP must not wait for a guess to be confirmed.
 func (r *Report) match(candidates []*store.SentMessage) {
 	if len(candidates) == 1 && !candidates[0].InFlight {
-		r.JobID, r.recheck = candidates[0].JobID, false
+		r.JobID = candidates[0].JobID
+		r.recheck = false
 		return
 	}
-	r.recheck, r.LikelyTenants = true, nil
+	r.recheck = true
+	r.LikelyTenants = nil
 	for _, m := range candidates {
 		if r.Tenant == nil && r.Kind != stopped && !slices.Contains(r.LikelyTenants, m.Tenant) {
 			r.LikelyTenants = append(r.LikelyTenants, m.Tenant)
@@ -116,7 +119,8 @@ func (b *batch) owners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, m
 	if err != nil {
 		return nil, nil, err
 	}
-	jobs, owners := make(map[uuid.UUID]*store.ReportedJob, len(locked)), make(map[uuid.UUID]*store.Owner, len(locked))
+	jobs := make(map[uuid.UUID]*store.ReportedJob, len(locked))
+	owners := make(map[uuid.UUID]*store.Owner, len(locked))
 	for i := range locked {
 		j := &locked[i]
 		jobs[j.ID], owners[j.ID] = j, &store.Owner{
@@ -177,13 +181,16 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 		r.resolveAddress(job)
 	}
 	if r.Kind == bounced && r.hasOtherCause() {
-		r.Kind, r.SuppressFor = softBounced, 0
+		r.Kind = softBounced
+		r.SuppressFor = 0
 	}
 	if job != nil && (job.Sensitive || job.Erased) {
-		r.Detail, r.erased = "", job.Erased
+		r.Detail = ""
+		r.erased = job.Erased
 	}
 	if r.Kind == resubscribed { // it says nothing about a message, and a late opt-out must find it by its address
-		r.job, r.recheck = nil, false
+		r.job = nil
+		r.recheck = false
 	}
 	if r.job == nil {
 		r.JobID = uuid.Nil
@@ -202,7 +209,8 @@ func (r *Report) resolveAddress(job *store.ReportedJob) {
 			r.Address = r.International(job.Channel, job.Recipient)
 		}
 		if r.Address == "" || r.Address != recipient && address.Same(r.Address, job.Recipient) {
-			r.Address, r.national = cmp.Or(r.Address, recipient), recipient
+			r.Address = cmp.Or(r.Address, recipient)
+			r.national = recipient
 			return
 		}
 	}

@@ -51,7 +51,8 @@ func (c Check) Task(db maintenance.Database, _ func()) maintenance.Task {
 					}
 					announced = true
 				}
-				if due, err = c.Store.ClaimRechecks(ctx, c.Pool, cursor.from, recheckBatch); err != nil {
+				due, err = c.Store.ClaimRechecks(ctx, c.Pool, cursor.from, recheckBatch)
+				if err != nil {
 					return err
 				}
 				if len(due.Reports) < recheckBatch {
@@ -101,7 +102,8 @@ func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 		for i, r := range reports {
 			switch {
 			case r.rematch && r.JobID != uuid.Nil:
-				matched, replaced = append(matched, r), append(replaced, due.Reports[i])
+				matched = append(matched, r)
+				replaced = append(replaced, due.Reports[i])
 			case !r.recheck, r.rematch && due.Now.Sub(r.ReceivedAt) > matchFor:
 				done = append(done, r.Report)
 				if r.guessed != nil {

@@ -68,7 +68,8 @@ func (b *batch) begin(ctx context.Context) error {
 		if r.rematch {
 			continue
 		}
-		r.Key, r.ReceivedAt = r.eventKey(), now.Add(time.Duration(i)*time.Microsecond)
+		r.Key = r.eventKey()
+		r.ReceivedAt = now.Add(time.Duration(i) * time.Microsecond)
 		if r.At.IsZero() || r.At.After(now) {
 			r.At = now
 		}
@@ -101,7 +102,8 @@ func (b *batch) settle(ctx context.Context) error {
 			case r.disproves():
 				r.recheck = job.Processing
 			case proofs[job.ID] == nil:
-				proofs[job.ID], r.recheck = r, true
+				proofs[job.ID] = r
+				r.recheck = true
 			}
 		}
 		if proof := proofs[job.ID]; proof != nil && !job.Processing {
@@ -171,7 +173,8 @@ func (b *batch) count(ctx context.Context) error {
 		}
 		i := slices.IndexFunc(counts, func(c store.ReportCounts) bool { return c.Channel == r.Channel })
 		if i < 0 {
-			i, counts = len(counts), append(counts, store.ReportCounts{Channel: r.Channel})
+			i = len(counts)
+			counts = append(counts, store.ReportCounts{Channel: r.Channel})
 		}
 		counts[i].Expected = counts[i].Expected || r.proves()
 		switch r.Kind {

@@ -70,7 +70,8 @@ func (r *Report) tenant() *string {
 
 // eventKey identifies the event at its source.
 func (r *Report) eventKey() uuid.UUID {
-	event, tenant := r.EventID, "all"
+	event := r.EventID
+	tenant := "all"
 	switch {
 	case event != "":
 	case r.At.IsZero() && effects[r.Kind].repeatable: // a second opt-out must not be taken for a duplicate

@@ -26,7 +26,8 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		switch {
 		case r.copy:
 		case rank(state) > rank(r.job.State):
-			r.job.State, r.job.StateAt = state, r.At
+			r.job.State = state
+			r.job.StateAt = r.At
 			changed[r.JobID] = *r.job
 		case r.Kind != bounced || r.job.Erased: // the report is outdated or repeated, but a hard bounce always gets an event
 			continue

@@ -108,7 +108,8 @@ func keepsFailing(history []store.Report) bool {
 // onArrival returns a rechecked report as it was before its job was found.
 func (r *Report) onArrival() *Report {
 	arrived := &Report{Report: r.Report}
-	arrived.LikelyTenants, arrived.Channel = r.guessed, cmp.Or(r.arrivedOn, r.Channel)
+	arrived.LikelyTenants = r.guessed
+	arrived.Channel = cmp.Or(r.arrivedOn, r.Channel)
 	return arrived
 }
 
@@ -133,7 +134,8 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 	fromList := r.Kind == unsubscribed && r.List != ""
 	switch {
 	case r.owner != nil:
-		e.Tenant, e.JobCategory = r.owner.Tenant, r.owner.Category
+		e.Tenant = r.owner.Tenant
+		e.JobCategory = r.owner.Category
 		if fromList {
 			e.Category = r.owner.Category
 		}
@@ -189,7 +191,8 @@ func (b *batch) withoutReversed(ctx context.Context) ([]*Report, error) {
 		}
 		other := r.Report
 		other.Tenant = r.tenant()
-		addresses, others[r.Address] = append(addresses, r.Address), append(others[r.Address], other)
+		addresses = append(addresses, r.Address)
+		others[r.Address] = append(others[r.Address], other)
 		if opposite := effects[r.Kind].opposite; !slices.Contains(kinds, opposite) {
 			kinds = append(kinds, opposite)
 		}

@@ -128,7 +128,8 @@ func (g *Group[Q, A]) gather() {
 		waiting := len(g.waiting)
 		g.mu.Unlock()
 		if waiting > came {
-			came, idle = waiting, 0
+			came = waiting
+			idle = 0
 		}
 	}
 }
@@ -148,14 +149,16 @@ func (g *Group[Q, A]) take() (calls []*Call[Q, A]) {
 	if g.running == maxRunning || (busy && len(g.waiting) < worthwhile) {
 		return nil
 	}
-	size, n := 0, 0
+	size := 0
+	n := 0
 	for ; n < len(g.waiting) && len(calls) < maxCalls; n++ {
 		call := g.waiting[n]
 		if call.gone {
 			continue
 		}
 		if g.Size != nil {
-			if size += g.Size(call.Request); size > maxSize && len(calls) > 0 {
+			size += g.Size(call.Request)
+			if size > maxSize && len(calls) > 0 {
 				break
 			}
 		}
@@ -209,7 +212,8 @@ func (g *Group[Q, A]) contextOf(ctx context.Context, calls []*Call[Q, A]) (conte
 	leave := func() {
 		mu.Lock()
 		defer mu.Unlock()
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			cancel()
 		}
 	}

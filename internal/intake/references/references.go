@@ -85,7 +85,8 @@ func (r *Reader) Expand(ctx context.Context, job *store.NewJob) (payload []byte,
 		r.held = need
 	}
 	if slices.ContainsFunc(job.Packed.References, func(hash string) bool { return r.last[hash] == nil }) {
-		if r.last, err = r.store.Contents(ctx, r.conn, job.Tenant, job.Packed.References); err != nil {
+		r.last, err = r.store.Contents(ctx, r.conn, job.Tenant, job.Packed.References)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -97,5 +98,6 @@ func (r *Reader) Expand(ctx context.Context, job *store.NewJob) (payload []byte,
 // Close releases the reader's memory.
 func (r *Reader) Close() {
 	r.memory.Release(r.held)
-	r.held, r.last = 0, nil
+	r.held = 0
+	r.last = nil
 }

@@ -88,7 +88,8 @@ func New[T any](cfg Config[T]) *Writer[T] {
 func (w *Writer[T]) Add(item T) {
 	w.mu.Lock()
 	if n := len(w.batches); n == 0 || len(w.batches[n-1]) == batchSize {
-		w.batches, w.spare = append(w.batches, w.spare), nil
+		w.batches = append(w.batches, w.spare)
+		w.spare = nil
 	}
 	last := &w.batches[len(w.batches)-1]
 	*last = append(*last, item)

@@ -39,7 +39,8 @@ func Open(keys *keyring.Ring, e *store.TenantEndpoint) ([]string, error) {
 func reencrypt(keys *keyring.Ring, e *store.TenantEndpoint) (changed bool) {
 	for _, sealed := range []*[]byte{&e.Secret, &e.PreviousSecret} {
 		if secret, stale, err := keys.Open(*sealed, secretContext(e)); err == nil && stale {
-			*sealed, changed = keys.Seal(secret, secretContext(e)), true
+			*sealed = keys.Seal(secret, secretContext(e))
+			changed = true
 		}
 	}
 	return changed

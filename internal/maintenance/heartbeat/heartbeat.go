@@ -204,9 +204,11 @@ func (p Process) Run(ctx context.Context) {
 	for failures := 0; ctx.Err() == nil; {
 		wait := store.ProcessInterval
 		if err := p.write(ctx); err == nil {
-			written, failures = true, 0
+			written = true
+			failures = 0
 		} else {
-			if failures++; failures == 1 && ctx.Err() == nil {
+			failures++
+			if failures == 1 && ctx.Err() == nil {
 				p.Logger.Warn("process.unregistered", "error", store.Describe(err))
 			}
 			wait = timing.Backoff(failures, rand.Float64())

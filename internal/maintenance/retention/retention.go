@@ -88,7 +88,8 @@ func byTime(prune timedPruneFunc) pruneFunc {
 			from = time.Time{}
 		}
 		done.Deleted, from, err = prune(ctx, pool, from, keep, limit)
-		done.Read, done.Last = done.Deleted, uuid.Max
+		done.Read = done.Deleted
+		done.Last = uuid.Max
 		return done, err
 	}
 }

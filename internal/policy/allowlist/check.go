@@ -72,7 +72,8 @@ func (c Check) Refusal(channel, recipient string, payload []byte) string {
 		if c.Lists[key] == nil {
 			continue
 		}
-		m, name := matcher{c, c.Lists[key], channel}, "the allowed recipients"
+		m := matcher{c, c.Lists[key], channel}
+		name := "the allowed recipients"
 		if key != "" {
 			name += " of " + key
 		}
@@ -208,7 +209,8 @@ func (m matcher) allowsText(text string, strict bool) bool {
 // allowsNumbers checks each phone number in a list. Shorter numbers are data, such as the country code in {"cc":"+49"}.
 func (m matcher) allowsNumbers(list string) bool {
 	for item := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' || r == ';' }) {
-		if item = strings.TrimSpace(item); (likeNumber.MatchString(item) || m.number(item) != "") && !m.allows(item) {
+		item = strings.TrimSpace(item)
+		if (likeNumber.MatchString(item) || m.number(item) != "") && !m.allows(item) {
 			return false
 		}
 	}

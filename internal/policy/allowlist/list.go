@@ -44,7 +44,8 @@ func Parse(entries []string, mailbox Mailbox) (List, error) {
 	if len(entries) > maxEntries {
 		return nil, errors.New("must have at most 1,000 entries")
 	}
-	list, allows := List{}, false
+	list := List{}
+	allows := false
 	for i, entry := range entries {
 		rules := parseEntry(strings.TrimSpace(entry), mailbox)
 		if rules == nil {
@@ -52,7 +53,8 @@ func Parse(entries []string, mailbox Mailbox) (List, error) {
 				"of at most 2,048 bytes; entry %d is none of these", i+1)
 		}
 		for _, r := range rules {
-			list[r], allows = true, allows || r.kind != excluded
+			list[r] = true
+			allows = allows || r.kind != excluded
 		}
 	}
 	if !allows {

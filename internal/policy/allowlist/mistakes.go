@@ -121,7 +121,8 @@ func (r review) kindsOf(entry string) (kinds Kinds) {
 }
 
 func (r review) mistake(entry string) string {
-	kinds, number := r.kindsOf(entry), separators.Replace(entry)
+	kinds := r.kindsOf(entry)
+	number := separators.Replace(entry)
 	switch {
 	case enclosed.MatchString(entry), joined.MatchString(entry):
 		return notAlone

@@ -101,7 +101,8 @@ func (b *Breaker) statesOf(t Traits) iter.Seq[*scopeState] {
 
 // suspects returns the states that a bad call is evidence against, narrowest first.
 func (b *Breaker) suspects(c *Call, stated store.ScopeKind) (states []*scopeState) {
-	from, to := stated, stated
+	from := stated
+	to := stated
 	switch {
 	case stated == 0:
 		to = store.ScopeProvider
@@ -197,7 +198,8 @@ func (b *Breaker) emit(change Change, s *scopeState, cooldown time.Duration) {
 
 // Events returns the events since the last call.
 func (b *Breaker) Events() (events []Event) {
-	events, b.events = b.events, nil
+	events = b.events
+	b.events = nil
 	return events
 }
 

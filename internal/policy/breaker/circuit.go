@@ -121,11 +121,13 @@ func (b *Breaker) Succeeded(c *Call) {
 
 func (b *Breaker) close(s *scopeState, c *Call) {
 	k := &s.circuit
-	k.open, k.job = false, c.Job
+	k.open = false
+	k.job = c.Job
 	if c.Ended.Sub(k.openedAt) < b.cfg.Cooldown.First {
 		k.falseAlarms = min(k.falseAlarms+1, maxFalseAlarms)
 	} else {
-		k.falseAlarms, k.ramp = 0, ramp{since: c.Ended}
+		k.falseAlarms = 0
+		k.ramp = ramp{since: c.Ended}
 	}
 	b.fleet.close(s.Scope)
 	if c.Started.After(k.openedAt) { // an earlier call suggests that only some calls hang
@@ -181,7 +183,8 @@ func (b *Breaker) Failing(t Traits) (last time.Time, failing bool) {
 		e := &s.circuit.failures
 		run := len(e.jobs) >= minDistinct && e.spans(s.Kind, store.ScopeTenant, minDistinct, 0)
 		if (s.Kind >= store.ScopeTenant && (s.circuit.open || run)) || (s.circuit.open && s.circuit.wide) {
-			last, failing = latest(last, e.last), true
+			last = latest(last, e.last)
+			failing = true
 		}
 	}
 	return last, failing
@@ -228,11 +231,13 @@ func (b *Breaker) openCircuit(t Traits, priority int) (widest *scopeState) {
 }
 
 func (b *Breaker) shouldOpen(s *scopeState, c *Call, f *Failure) bool {
-	e, floor := &s.circuit.failures, f.Scope
+	e := &s.circuit.failures
+	floor := f.Scope
 	if floor == 0 && f.account() && (len(e.targets) > 1 || !b.successes.elsewhere(c.Destination)) {
 		floor = store.ScopeTenant
 	}
-	calls, lasted := openAfter<<s.circuit.falseAlarms, c.Ended.Sub(e.since)
+	calls := openAfter << s.circuit.falseAlarms
+	lasted := c.Ended.Sub(e.since)
 	sparse := lasted >= sparseRun && len(e.recipients) >= sparseOpenAfter && b.successes.latest.After(e.since)
 	switch {
 	case b.fleet.isOpen(s.Scope):
@@ -279,7 +284,8 @@ func (b *Breaker) open(s *scopeState, c *Call, f *Failure) {
 
 func (b *Breaker) failedAgain(s *scopeState, c *Call, f *Failure) {
 	k := &s.circuit
-	priority, strict := k.failures.priority, k.strict
+	priority := k.failures.priority
+	strict := k.strict
 	k.failures.add(c)
 	b.extend(s, c, f)
 	if k.failures.priority != priority || k.strict != strict {
@@ -358,10 +364,12 @@ type evidence struct {
 }
 
 func (e *evidence) add(c *Call) {
-	if e.calls++; e.calls == 1 {
+	e.calls++
+	if e.calls == 1 {
 		e.since = c.Started
 	}
-	e.last, e.priority = c.Ended, max(e.priority, c.Priority)
+	e.last = c.Ended
+	e.priority = max(e.priority, c.Priority)
 	e.jobs.add(c.key())
 	e.recipients.add(c.Recipient)
 	e.targets.add(c.target())

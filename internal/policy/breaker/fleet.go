@@ -115,7 +115,8 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 		needed = true
 		d, waiting := demand[s.Scope]
 		if waiting && k.idleAt.Sub(now) < idleAfter/2 {
-			k.idleAt, k.dirty = now.Add(idleAfter), true
+			k.idleAt = now.Add(idleAfter)
+			k.dirty = true
 		}
 		h := store.Hold{
 			Scope:     s.Scope,
@@ -132,9 +133,11 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 			if !b.fleet.isOpen(s.Scope) {
 				h.ProbeIn = max(h.ProbeIn, k.openedAt.Add(b.probeEvery()).Sub(now))
 			}
-			c.Opened, k.dirty = append(c.Opened, h), false
+			c.Opened = append(c.Opened, h)
+			k.dirty = false
 		case k.published && k.dirty:
-			c.Renewed, k.dirty = append(c.Renewed, h), false
+			c.Renewed = append(c.Renewed, h)
+			k.dirty = false
 		}
 		if d.CanProbe && !now.Before(latest(k.probeAt, k.waitEnd)) {
 			probing = append(probing, s)

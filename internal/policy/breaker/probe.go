@@ -142,7 +142,8 @@ const recentFor = 30 * time.Second
 
 // noteFailure records a failed call, whatever its scope.
 func (b *Breaker) noteFailure(c *Call) {
-	if b.failStreak++; b.failStreak >= minDistinct && !b.cfg.Disabled {
+	b.failStreak++
+	if b.failStreak >= minDistinct && !b.cfg.Disabled {
 		b.streakAt, b.suspects(c, store.ScopeTenant)[0].streakAt = c.Ended, c.Ended
 	}
 }

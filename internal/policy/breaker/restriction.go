@@ -32,9 +32,11 @@ func (b *Breaker) Restriction(t Traits, priority int, now time.Time) (r Restrict
 			continue
 		}
 		if s.slowness.applies(isHigh) {
-			r.Slow, slowest = true, s.Kind
+			r.Slow = true
+			slowest = s.Kind
 		}
-		open, ramp := s.circuit.holds(priority), s.circuit.ramp.limit(now)
+		open := s.circuit.holds(priority)
+		ramp := s.circuit.ramp.limit(now)
 		if open || s.throttle.active() || ramp < b.cfg.Concurrency {
 			r.narrowest = cmp.Or(r.narrowest, s.Kind)
 		}

@@ -53,7 +53,8 @@ func destinationOf(recipient string) string {
 	} else if at := strings.LastIndexByte(recipient, '@'); at > 0 {
 		host = strings.TrimRight(recipient[at+1:], "> .")
 	}
-	if host = unicode15.ToLower(host); len(host) > maxDestination || strings.Contains(host, "#") {
+	host = unicode15.ToLower(host)
+	if len(host) > maxDestination || strings.Contains(host, "#") {
 		return ""
 	}
 	return host

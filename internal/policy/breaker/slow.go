@@ -58,13 +58,15 @@ func (b *Breaker) SlowAfter() time.Duration {
 
 // RecordLatency records the duration of a call that has ended, or that is still running after SlowAfter.
 func (b *Breaker) RecordLatency(c *Call, succeeded bool) {
-	l, took := &b.latency, c.Ended.Sub(c.Started)
+	l := &b.latency
+	took := c.Ended.Sub(c.Started)
 	if took < b.SlowAfter() {
 		if succeeded {
 			l.usual += (took - l.usual) / 16
 		}
 		for s := range b.statesOf(c.Traits) {
-			if s.slowness.debt -= b.SlowAfter(); s.slowness.debt > 0 {
+			s.slowness.debt -= b.SlowAfter()
+			if s.slowness.debt > 0 {
 				continue
 			}
 			if s.slowness.slow {
@@ -97,7 +99,8 @@ func (b *Breaker) RecordLatency(c *Call, succeeded bool) {
 		}
 		k.calls.add(c)
 		if k.suspectedAt.IsZero() && k.calls.spans(s.Kind, 0, minDistinctSlow, minDistinct) {
-			k.suspectedAt, l.suspects = c.Ended, append(l.suspects, s)
+			k.suspectedAt = c.Ended
+			l.suspects = append(l.suspects, s)
 		}
 	}
 }
@@ -119,9 +122,11 @@ func (b *Breaker) clearSlowDebt(s *scopeState, now time.Time) {
 // raiseUsualLatency adapts to a provider that is simply slow. While all slow calls go to one or two destinations, it adapts
 // gradually, which leaves time to find faster jobs behind them.
 func (b *Breaker) raiseUsualLatency(now time.Time) {
-	l, all := &b.latency, b.scopes[store.Scope{Kind: store.ScopeProvider}]
+	l := &b.latency
+	all := b.scopes[store.Scope{Kind: store.ScopeProvider}]
 	if now.Sub(l.raisedAt) >= time.Second || (all != nil && len(all.slowness.calls.targets) >= minDistinct) {
-		l.usual, l.raisedAt = b.SlowAfter()/slowFactor*21/20, now
+		l.usual = b.SlowAfter() / slowFactor * 21 / 20
+		l.raisedAt = now
 	}
 }
 

@@ -58,7 +58,8 @@ func (s *successes) blame(c *Call, f *Failure) bool {
 		return false
 	}
 	if f.RefusedAt.IsZero() {
-		if t.newlyRefused++; t.newlyRefused >= 2*openAfter {
+		t.newlyRefused++
+		if t.newlyRefused >= 2*openAfter {
 			t.blames = 0
 		}
 	}

@@ -93,12 +93,14 @@ func (t *throttle) refund() {
 func (t *throttle) succeeded(c *Call) {
 	t.passed++
 	blackout := t.consecutive >= minDistinct && c.Ended.Sub(t.acceptedAt) >= minThrottled
-	t.consecutive, t.acceptedAt = 0, c.Ended
+	t.consecutive = 0
+	t.acceptedAt = c.Ended
 	if !t.active() {
 		return
 	}
 	if blackout { // while every call was refused, the rate sank for no reason
-		t.slowStart, t.next = true, c.Ended
+		t.slowStart = true
+		t.next = c.Ended
 		t.set(max(t.rate, restartRate), c.Ended)
 	}
 	if c.Priority == high && c.Started.Sub(t.earlyStartAt) < maxHighWait {
@@ -128,7 +130,8 @@ func (b *Breaker) throttled(suspects []*scopeState, c *Call, f *Failure) {
 				b.charge(wider, c, f)
 			}
 		}
-		charged, suspects = suspects[limited], suspects[:limited]
+		charged = suspects[limited]
+		suspects = suspects[:limited]
 	} else {
 		b.unthrottledAt = time.Time{} // the limit may be the whole account's
 	}
@@ -151,12 +154,14 @@ func (b *Breaker) throttled(suspects []*scopeState, c *Call, f *Failure) {
 }
 
 func (s *scopeState) noteRefusal(c *Call) {
-	t, window := &s.throttle, refusalWindow
+	t := &s.throttle
+	window := refusalWindow
 	if s.Kind == store.ScopeTenant { // it takes throttledTargets refusals
 		window *= 3
 	}
 	if c.Ended.Sub(t.refusals.since) > window {
-		t.refusals, t.passed = evidence{}, 0
+		t.refusals = evidence{}
+		t.passed = 0
 	}
 	t.refusals.add(c)
 }
@@ -220,7 +225,8 @@ func (l *adaptiveRate) begin(accepted int, now time.Time) bool {
 	if refused := max(l.previous.refused, l.current.refused); refused*fewRefused < refused+accepted {
 		return false
 	}
-	l.previous.accepted, l.slowStart = accepted, true
+	l.previous.accepted = accepted
+	l.slowStart = true
 	l.set(float64(max(accepted, 1)), now)
 	return true
 }

@@ -50,7 +50,8 @@ func (p *Policy) Merge(next Rules) string {
 		}
 		for i, entry := range entries {
 			if at := slices.IndexFunc(knownEntries, func(e json.RawMessage) bool { return bytes.Equal(e, entry) }); at >= 0 {
-				entries[i], knownEntries[at] = storedEntries[at], nil
+				entries[i] = storedEntries[at]
+				knownEntries[at] = nil
 			}
 		}
 		merged[name], _ = json.Marshal(entries)
@@ -62,7 +63,8 @@ func (p *Policy) Merge(next Rules) string {
 
 // Lost names the values that are lost if next replaces p. That includes all unknown members.
 func (p *Policy) Lost(next Rules, kind settingdiff.Kind) []string {
-	lost, unknown := settingdiff.Of(p.Rules, next, kind), p.unknown()
+	lost := settingdiff.Of(p.Rules, next, kind)
+	unknown := p.unknown()
 	for _, name := range slices.Sorted(maps.Keys(unknown)) {
 		lost = append(lost, name+": "+string(unknown[name]))
 	}

@@ -115,12 +115,14 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 			v.Delay = v.Until.Sub(now)
 		}
 		if p != nil && p.Unsubscribe && v.Action == presend.Pass {
-			if v.UnsubscribeURL, err = c.unsubscribeURL(ctx, j); err != nil {
+			v.UnsubscribeURL, err = c.unsubscribeURL(ctx, j)
+			if err != nil {
 				return err
 			}
 		}
 		if p != nil {
-			v.Essential, v.PolicyZone = p.Essential, p.TimeZone
+			v.Essential = p.Essential
+			v.PolicyZone = p.TimeZone
 		}
 		j.Verdict = v
 	}
@@ -166,7 +168,8 @@ func (c *Check) policies(ctx context.Context, jobs []*presend.Job) (map[store.Po
 	var missing []store.PolicyKey
 	c.mu.Lock()
 	if time.Since(c.cachedAt) > presend.CacheFor {
-		c.cache, c.cachedAt = make(map[store.PolicyKey]match), time.Now()
+		c.cache = make(map[store.PolicyKey]match)
+		c.cachedAt = time.Now()
 	}
 	cache := c.cache // a slow read must not fill a newer cache
 	for _, j := range jobs {

@@ -39,9 +39,11 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 	for _, j := range jobs {
 		switch expiry := expiries[j.ID]; {
 		case expiry.At.IsZero():
-			j.ExpiresIn, j.ExpiresByPolicy = 0, false
+			j.ExpiresIn = 0
+			j.ExpiresByPolicy = false
 		case expiry.At.After(expiry.Now):
-			j.ExpiresIn, j.ExpiresByPolicy = expiry.At.Sub(expiry.ClaimedAt), true
+			j.ExpiresIn = expiry.At.Sub(expiry.ClaimedAt)
+			j.ExpiresByPolicy = true
 		default:
 			stale, j.Verdict = append(stale, j.ID), presend.Verdict{
 				Action: presend.Wait,
@@ -65,7 +67,8 @@ func CountExpired(ctx context.Context, s *store.Store, pool *pgxpool.Pool, propo
 	rows, err := s.Policies(ctx, pool, withDefaults(keys), false)
 	policies := inEffect(keys, append(rows, proposed))
 	for i := range jobs {
-		j, after := &jobs[i], time.Duration(policies[keys[i]].ExpireAfterSeconds)*time.Second
+		j := &jobs[i]
+		after := time.Duration(policies[keys[i]].ExpireAfterSeconds) * time.Second
 		if after > 0 && j.ExpiresAt.IsZero() && min(now.Sub(j.ScheduledAt), now.Sub(j.Created)) >= after {
 			n++
 		}

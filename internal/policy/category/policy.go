@@ -44,7 +44,8 @@ func Decode(row store.Policy) *Policy {
 	sum := sha256.Sum256([]byte(row.Rules))
 	p := &Policy{Row: row, revision: hex.EncodeToString(sum[:8])}
 	if json.Unmarshal([]byte(row.Rules), &p.Rules) != nil {
-		p.Rules, p.Err = Rules{}, fmt.Errorf("the stored policy of category %s is malformed", row.Category)
+		p.Rules = Rules{}
+		p.Err = fmt.Errorf("the stored policy of category %s is malformed", row.Category)
 	}
 	p.ExpireAfterSeconds = row.ExpireAfterSeconds
 	return p
@@ -128,7 +129,8 @@ func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys [
 	if err != nil {
 		return nil, err
 	}
-	found, matches := inEffect(keys, rows), make(map[store.PolicyKey]match)
+	found := inEffect(keys, rows)
+	matches := make(map[store.PolicyKey]match)
 	for _, k := range keys {
 		matches[k] = match{policy: found[k]}
 		if found[k] == nil {

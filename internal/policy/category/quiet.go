@@ -66,7 +66,8 @@ func (p *Period) startsOn(d time.Weekday) bool {
 func (p *Period) left(t time.Time) time.Duration {
 	h, m, s := t.Clock()
 	clock := time.Duration(h*3600+m*60+s)*time.Second + time.Duration(t.Nanosecond())
-	from, until := time.Duration(p.From)*time.Minute, time.Duration(p.Until)*time.Minute
+	from := time.Duration(p.From) * time.Minute
+	until := time.Duration(p.Until) * time.Minute
 	if until < from {
 		until += day
 	}

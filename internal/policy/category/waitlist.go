@@ -120,7 +120,8 @@ func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *presend.Job, 
 
 // entry counts a job under its opening. The caller holds r.mu.
 func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *refused {
-	if r.noted++; r.byOpening == nil || r.noted > maxNoted {
+	r.noted++
+	if r.byOpening == nil || r.noted > maxNoted {
 		r.byOpening = make(map[opening]*refused)
 		r.latest = make(map[uuid.UUID]opening)
 		r.noted = 1

@@ -78,7 +78,8 @@ func SweepFrom(category string) *Sweep { return &Sweep{after: store.WaitsForCate
 // Step processes one batch and returns the number of jobs that it made due.
 func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (woken int, err error) {
 	waits, err := s.PolicyWaits(ctx, pool, w.after, scanBatch)
-	if w.found = len(waits) > 0; err != nil || !w.found {
+	w.found = len(waits) > 0
+	if err != nil || !w.found {
 		w.after = ""
 		return 0, err
 	}

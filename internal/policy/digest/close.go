@@ -34,7 +34,8 @@ type closing struct {
 func (c Check) closeWindows(ctx context.Context, now time.Time, batch []*window) error {
 	open, err := batch, c.tryClose(ctx, batch)
 	if err == nil {
-		if open, err = c.checkZones(ctx, now, batch); err == nil && len(open) > 0 {
+		open, err = c.checkZones(ctx, now, batch)
+		if err == nil && len(open) > 0 {
 			err = c.tryClose(ctx, open)
 		}
 	}
@@ -54,7 +55,8 @@ func (c Check) closeWindows(ctx context.Context, now time.Time, batch []*window)
 func (c Check) checkZones(ctx context.Context, now time.Time, batch []*window) (again []*window, err error) {
 	for _, w := range batch {
 		if w.zone != nil {
-			if w.wait, err = c.verdictIn(ctx, now, w, *w.zone); err != nil {
+			w.wait, err = c.verdictIn(ctx, now, w, *w.zone)
+			if err != nil {
 				return nil, err
 			}
 			if w.wait.Action == presend.Pass {
@@ -157,9 +159,11 @@ func (c Check) lockItems(ctx context.Context, tx pgx.Tx, open []*window) error {
 	for _, w := range open[windows:] {
 		w.skipped = true
 	}
-	ids, owners := make([]uuid.UUID, len(found)), make(map[uuid.UUID]*window, len(found))
+	ids := make([]uuid.UUID, len(found))
+	owners := make(map[uuid.UUID]*window, len(found))
 	for i, item := range found {
-		ids[i], owners[item.ID] = item.ID, open[item.Bucket]
+		ids[i] = item.ID
+		owners[item.ID] = open[item.Bucket]
 	}
 	items, err := c.Store.LockDigestItems(ctx, tx, ids)
 	for _, item := range items {
@@ -206,7 +210,8 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 		case c.Category != nil && w.Category != "" && w.User == "" && !slices.Contains(w.zones, job.TimeZone): // a user has one zone
 			w.zone = new(job.TimeZone)
 		case w.admission.Drop:
-			w.ended, dropped = ids, append(dropped, ids...)
+			w.ended = ids
+			dropped = append(dropped, ids...)
 		default:
 			if err := setPayload(&job, w.DigestBucket, w.items); err != nil {
 				return err

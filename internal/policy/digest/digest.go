@@ -104,7 +104,8 @@ func (c Check) nextBatch(open []*window) (batch, rest []*window) {
 		if taken[name] {
 			rest = append(rest, w)
 		} else {
-			taken[name], batch = true, append(batch, w)
+			taken[name] = true
+			batch = append(batch, w)
 		}
 	}
 	return batch, rest
@@ -140,7 +141,8 @@ func windowsOf(items []*presend.Job) (windows []*window) {
 			byKey[k] = w
 			windows = append(windows, w)
 		}
-		w.jobs, w.zones = append(w.jobs, j), append(w.zones, j.TimeZone)
+		w.jobs = append(w.jobs, j)
+		w.zones = append(w.zones, j.TimeZone)
 		j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest}
 	}
 	return windows
@@ -167,7 +169,8 @@ func endpointOf(payload []byte) string {
 }
 
 func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestItem) (err error) {
-	if job.Payload, err = render(b, items); err != nil || len(job.Payload) <= packAbove {
+	job.Payload, err = render(b, items)
+	if err != nil || len(job.Payload) <= packAbove {
 		return err
 	}
 	parsed, err := content.Parse(job.Payload)
@@ -200,8 +203,10 @@ func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 	}
 	for i := range items {
 		item := &items[i]
-		job.Priority, job.MaxAttempts = max(job.Priority, item.Priority), max(job.MaxAttempts, item.MaxAttempts)
-		job.Park, job.TimeZone = job.Park || item.Park, cmp.Or(item.TimeZone, job.TimeZone)
+		job.Priority = max(job.Priority, item.Priority)
+		job.MaxAttempts = max(job.MaxAttempts, item.MaxAttempts)
+		job.Park = job.Park || item.Park
+		job.TimeZone = cmp.Or(item.TimeZone, job.TimeZone)
 		job.Templated = job.Templated || item.Templated
 		if item.Group != job.Group {
 			job.Group = ""

@@ -89,7 +89,8 @@ func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) 
 	for _, w := range open {
 		if b := w.DigestBucket; w.admission.Drop && b.User != "" && len(w.items) > 0 {
 			b.Item = w.items[0].ID
-			buckets, byOldest[b.Item] = append(buckets, b), w
+			buckets = append(buckets, b)
+			byOldest[b.Item] = w
 		}
 	}
 	if buckets == nil {
@@ -161,7 +162,8 @@ func (c Check) withinTenantQuotas(ctx context.Context, items []*presend.Job) ([]
 		if !known {
 			var err error
 			v, err = c.quotaVerdict(ctx, j)
-			verdicts[f], first = v, cmp.Or(first, err)
+			verdicts[f] = v
+			first = cmp.Or(first, err)
 		}
 		if v.Action != presend.Pass {
 			j.Verdict = v

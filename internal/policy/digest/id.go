@@ -56,7 +56,8 @@ func tailOf(items ...uuid.UUID) []byte {
 	for _, id := range items {
 		all.Write(id[:])
 	}
-	sum, oldest := all.Sum(nil), sha256.Sum256(items[0][:])
+	sum := all.Sum(nil)
+	oldest := sha256.Sum256(items[0][:])
 	return append([]byte{0x80 | sum[0]&0x3f, sum[1]}, oldest[26:]...)
 }
 
@@ -84,7 +85,8 @@ func NewRestorer(items []store.WaitingItem) *Restorer {
 
 func bucketOf(item *store.WaitingItem) store.DigestBucket {
 	b := item.DigestBucket
-	b.Item, b.Recipient = uuid.Nil, item.Address
+	b.Item = uuid.Nil
+	b.Recipient = item.Address
 	return b
 }
 
@@ -95,7 +97,8 @@ func (r *Restorer) Take(id uuid.UUID, named []uuid.UUID) (b store.DigestBucket, 
 	}
 	for _, item := range named {
 		if found := r.waiting[item]; found != nil && (items == nil || found.Tenant == b.Tenant) {
-			b, items = found.DigestBucket, append(items, item)
+			b = found.DigestBucket
+			items = append(items, item)
 			delete(r.waiting, item)
 		}
 	}
@@ -105,7 +108,8 @@ func (r *Restorer) Take(id uuid.UUID, named []uuid.UUID) (b store.DigestBucket, 
 // infer returns the items that a digest must have had. It leaves out an uncertain item, because a duplicate is better than a loss.
 func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 	var due, unpaused []uuid.UUID
-	at, size := store.TimeOf(id), sizeOf(id)
+	at := store.TimeOf(id)
+	size := sizeOf(id)
 	for _, item := range r.buckets[bucketOf(oldest)] {
 		joined := item.ScheduledAt.Before(at) && store.TimeOf(item.Item).Before(at) && (item.ExpiresAt.IsZero() || !item.ExpiresAt.Before(at))
 		if r.waiting[item.Item] == nil || bytes.Compare(item.Item[:], oldest.Item[:]) < 0 || !joined {
@@ -138,7 +142,8 @@ func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID
 		job.ID = id
 		job.SendAt = store.TimeOf(id)
 		job.ExpiresAt = time.Time{}
-		if err = setPayload(&job, b, items); err == nil {
+		err = setPayload(&job, b, items)
+		if err == nil {
 			_, err = s.InsertInSteps(ctx, tx, []store.NewJob{job}, []int{0})
 		}
 	}

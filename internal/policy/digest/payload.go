@@ -91,7 +91,8 @@ const maxAttachments = 20
 // least 1. Two different images must not have the same content ID.
 func Attachments(lists [][]byte) (files [][]byte, n int) {
 	n = len(lists)
-	seen, ids := map[string]bool{}, map[string]bool{}
+	seen := map[string]bool{}
+	ids := map[string]bool{}
 	for i, list := range lists {
 		for _, file := range strictjson.Elements(list) {
 			if seen[string(file)] {
@@ -166,7 +167,8 @@ func Translations(channel string, payloads []json.RawMessage, words Words) map[s
 }
 
 func texts(channel string, payloads []json.RawMessage, words Words) (title, text string) {
-	title, limit := words.Count("digest.title", len(payloads)), shortLimits
+	title = words.Count("digest.title", len(payloads))
+	limit := shortLimits
 	if channel == "EMAIL" {
 		limit = emailLimits
 	}
@@ -237,7 +239,8 @@ func CommonHeaders(digest, item []byte) []byte {
 
 // encodable replaces a time that RFC 3339 cannot represent, so that one item cannot block its digest.
 func encodable(t time.Time) time.Time {
-	if t = t.UTC(); t.Year() < 0 || t.Year() > 9999 {
+	t = t.UTC()
+	if t.Year() < 0 || t.Year() > 9999 {
 		return time.Time{}
 	}
 	return t
@@ -248,7 +251,8 @@ const unsubscribeLink = "{{unsubscribe_url}}"
 // summary lists the items. If their texts have unsubscribe links, it has exactly one: a cut must not lose or break the
 // link, and many links would exceed the size of a short message.
 func summary(items []json.RawMessage, limit limits, words Words) string {
-	texts, links := make([]string, len(items)), 0
+	texts := make([]string, len(items))
+	links := 0
 	for i := range items {
 		texts[i] = string(optout.Fill([]byte(membersOf(items[i]).summary()), unsubscribeLink))
 		links += strings.Count(texts[i], unsubscribeLink)
@@ -270,7 +274,8 @@ func list(texts []string, limit limits, words Words) string {
 		if line == "" {
 			continue
 		}
-		if line = "- " + line; len(line) > limit.line {
+		line = "- " + line
+		if len(line) > limit.line {
 			// The channel's name does not tell whether Slack reads the text.
 			fits := utf8.RuneCountInString(strings.ToValidUTF8(line[:limit.line-len("...")], ""))
 			if short := size.Cut(line, fits, size.SlackMarkup, ""); short != "- " {
@@ -279,7 +284,8 @@ func list(texts []string, limit limits, words Words) string {
 				line = short + size.Excerpt(line[len(short):], fits/2, size.SlackMarkup, "...")
 			}
 		}
-		if used += len(line) + 1; used > limit.text {
+		used += len(line) + 1
+		if used > limit.text {
 			break
 		}
 		lines = append(lines, line)

@@ -102,7 +102,8 @@ func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) erro
 				primary.Category = p.Category
 				primary.User = p.User
 				primary.Rules = p.Rules
-				primaries, fallbacks = append(primaries, &presend.Job{Claimed: &primary}), append(fallbacks, p.Job)
+				primaries = append(primaries, &presend.Job{Claimed: &primary})
+				fallbacks = append(fallbacks, p.Job)
 			}
 		}
 	}
@@ -133,7 +134,8 @@ func (c QuietCheck) Decide(ctx context.Context, now time.Time, jobs []*presend.J
 	var pairs []pair
 	for _, j := range jobs {
 		if hasUsersQuietHours(j) {
-			ids, pairs = append(ids, j.ID), append(pairs, pair{Job: j})
+			ids = append(ids, j.ID)
+			pairs = append(pairs, pair{Job: j})
 		}
 	}
 	if ids == nil {
@@ -218,7 +220,8 @@ func (c Check) applyDeadlines(ctx context.Context, _ time.Time, pairs []pair) er
 	for _, p := range pairs {
 		if !p.Unused && p.Primary.Lateness > lateAfter && p.Primary.Untried && p.Primary.DueIn <= category.MaxJitter &&
 			(p.Primary.Served || slices.Contains(c.Channels, p.Primary.Channel)) {
-			p.Verdict, yielding = wait(p.grace(max(p.Primary.DueIn, 0))), append(yielding, p.Primary.ID, p.ID)
+			p.Verdict = wait(p.grace(max(p.Primary.DueIn, 0)))
+			yielding = append(yielding, p.Primary.ID, p.ID)
 		}
 	}
 	if len(yielding) == 0 {

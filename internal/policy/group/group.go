@@ -30,9 +30,11 @@ func (Check) Applies(job *store.Claimed) bool {
 
 // Decide stops cancelled jobs and the jobs of paused groups.
 func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
-	groups, ids := make(map[store.GroupKey]bool), make([]uuid.UUID, len(jobs))
+	groups := make(map[store.GroupKey]bool)
+	ids := make([]uuid.UUID, len(jobs))
 	for i, j := range jobs {
-		groups[keyOf(j)], ids[i] = true, j.ID
+		groups[keyOf(j)] = true
+		ids[i] = j.ID
 	}
 	stops, err := c.Store.Stops(ctx, c.Pool, slices.Collect(maps.Keys(groups)), ids)
 	if err != nil {

@@ -56,14 +56,16 @@ type Match struct {
 func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Match, err error) {
 	m.target = t
 	m.advises = ctx.Value(withoutAdviceKey{}) == nil
-	if m.GroupState, err = s.GroupState(ctx, q, t.GroupKey); err != nil {
+	m.GroupState, err = s.GroupState(ctx, q, t.GroupKey)
+	if err != nil {
 		return m, err
 	}
 	var tenants []store.GroupTenant
 	switch {
 	case t.Tenant == store.AllTenants:
 		tenants, err = s.GroupTenants(ctx, q, t.Name, math.MaxInt32)
-		m.Tenants, m.HasJobs = len(tenants), len(tenants) > 0
+		m.Tenants = len(tenants)
+		m.HasJobs = len(tenants) > 0
 	case t.SeesAll && (t.Defaulted || !m.HasJobs):
 		tenants, err = s.GroupTenants(ctx, q, t.Name, namesShown+2)
 	}
@@ -78,11 +80,13 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 			m.ownPauses = append(m.ownPauses, tenant.Name)
 		}
 	}
-	if m.found = m.HasJobs; err != nil || m.found {
+	m.found = m.HasJobs
+	if err != nil || m.found {
 		return m, err
 	}
 	items, err := s.CountWaitingItems(ctx, q, store.ItemFilter{GroupKey: t.GroupKey}, 1)
-	if m.found = items > 0; err != nil || m.found {
+	m.found = items > 0
+	if err != nil || m.found {
 		return m, err
 	}
 	scope := t.GroupKey
@@ -110,8 +114,10 @@ func (m *Match) CancelWarning(ctx context.Context, s *store.Store, pool *pgxpool
 	if m.PausedAt.IsZero() || m.StaysPaused() {
 		return ""
 	}
-	f, tenants := store.Filter{Group: m.target.Name}, []string{m.target.Tenant}
-	if f.Created.Since = time.Now().Add(-recently); m.PausedAt.After(f.Created.Since) {
+	f := store.Filter{Group: m.target.Name}
+	tenants := []string{m.target.Tenant}
+	f.Created.Since = time.Now().Add(-recently)
+	if m.PausedAt.After(f.Created.Since) {
 		f.Created.Since = m.PausedAt
 	}
 	if m.target.Tenant == store.AllTenants {

@@ -42,7 +42,8 @@ func Fill(payload []byte, link string) []byte {
 		if bytes.Contains(payload, []byte(p)) {
 			pieces := bytes.SplitN(payload, []byte(p), maxLinks+1)
 			for i, before := range pieces[:len(pieces)-1] {
-				if pieces[i] = trimScheme(before); len(pieces[i]) < len(before) {
+				pieces[i] = trimScheme(before)
+				if len(pieces[i]) < len(before) {
 					pieces[i+1] = emptyPath().ReplaceAll(pieces[i+1], []byte("$1"))
 				}
 			}
@@ -56,7 +57,8 @@ func Fill(payload []byte, link string) []byte {
 	done := 0
 	for _, at := range inHref().FindAllSubmatchIndex(payload, maxLinks) {
 		if !isPlain(payload[at[2]:at[3]]) { // a plain one is left only if it exceeds maxLinks
-			filled, done = append(append(filled, trimScheme(payload[done:at[2]])...), link...), at[3]
+			filled = append(append(filled, trimScheme(payload[done:at[2]])...), link...)
+			done = at[3]
 		}
 	}
 	return append(filled, payload[done:]...)

@@ -76,7 +76,8 @@ func (k Key) Open(encoded string) (t Token, ok bool) {
 	if err != nil || len(sealed) < tagBytes+fixedBytes {
 		return t, false
 	}
-	tag, text := sealed[:tagBytes], sealed[tagBytes:]
+	tag := sealed[:tagBytes]
+	text := sealed[tagBytes:]
 	cipher.NewCTR(k.block, tag).XORKeyStream(text, text)
 	if !hmac.Equal(tag, sum(k.mac, text)[:tagBytes]) {
 		return t, false

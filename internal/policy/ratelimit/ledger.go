@@ -169,7 +169,8 @@ func (g *ledger) slotBehind(channel string, slot int64, goesFirst func(entry) bo
 		}
 		for _, l := range lines {
 			if next := l.slotBehind(slot, goesFirst); next > slot {
-				slot, settled = next, false
+				slot = next
+				settled = false
 			}
 			if slot > l.known {
 				return 0, false
@@ -191,7 +192,8 @@ func (g *ledger) freeSlot(channel string, slot int64) int64 {
 				next = l.lastSlot(next)
 			}
 			if next > slot {
-				slot, settled = next, false
+				slot = next
+				settled = false
 			}
 		}
 	}

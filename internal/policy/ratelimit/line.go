@@ -55,7 +55,8 @@ func (l *line) opensAt() int64 {
 		if e.booked {
 			continue
 		}
-		if admitted++; admitted == l.allowed {
+		admitted++
+		if admitted == l.allowed {
 			return e.slot + l.window
 		}
 	}
@@ -73,7 +74,8 @@ func (l *line) slotBehind(slot int64, goesFirst func(entry) bool) int64 {
 		if !goesFirst(e) {
 			continue
 		}
-		if first++; first == l.allowed {
+		first++
+		if first == l.allowed {
 			return e.slot + l.window
 		}
 	}

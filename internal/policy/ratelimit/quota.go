@@ -100,7 +100,8 @@ func UsageReadings(requests []Request) (readings []store.UsageReading) {
 		for _, l := range a.Quota.Limits {
 			r := store.UsageReading{Key: a.Quota.key(a.Key), Channel: l.Channel, Window: l.span(), Latest: l.Max + 2}
 			if !seen[r] {
-				seen[r], readings = true, append(readings, r)
+				seen[r] = true
+				readings = append(readings, r)
 			}
 		}
 	}
@@ -131,7 +132,8 @@ func (used usage) decide(now time.Time, a *Request, g *ledger, own *store.Reserv
 	slot := a.Quota.Usage(a.JobID, a.Key, a.Channel)
 	for _, l := range a.Quota.Limits {
 		if at := l.opensAt(used[slot.Key], a); at.After(now) {
-			decision.OverQuota, decision.Drop = true, decision.Drop || l.Drop
+			decision.OverQuota = true
+			decision.Drop = decision.Drop || l.Drop
 			if at.After(decision.At) {
 				decision.At = at
 			}
@@ -158,7 +160,8 @@ func (l QuotaLimit) opensAt(slots []store.Usage, a *Request) time.Time {
 	n := 0
 	for i := range slots {
 		if u := &slots[i]; u.JobID != a.JobID && u.JobID != a.Partner && l.Counts(u.Channel) {
-			if n++; n == l.Max {
+			n++
+			if n == l.Max {
 				return u.At.Add(l.span())
 			}
 		}

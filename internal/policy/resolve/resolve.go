@@ -103,7 +103,8 @@ func (c *Check) needed(ctx context.Context, jobs []*store.Claimed, policies []*c
 	for i, j := range jobs {
 		needed[i] = j.DigestWindow == 0 || policies[i].HasQuietHours(j)
 		if !needed[i] && j.Category != "" && c.OffersQuietHours != nil {
-			if needed[i], err = c.OffersQuietHours(ctx, j); err != nil {
+			needed[i], err = c.OffersQuietHours(ctx, j)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -114,11 +115,13 @@ func (c *Check) needed(ctx context.Context, jobs []*store.Claimed, policies []*c
 // resolveJobs asks the hook about the jobs themselves. call is ctx with the hook's timeout.
 func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy, needed []bool) []presend.Resolution {
 	results := make([]presend.Resolution, len(jobs))
-	targets, positions := make([]Target, 0, len(jobs)), make([]int, 0, len(jobs))
+	targets := make([]Target, 0, len(jobs))
+	positions := make([]int, 0, len(jobs))
 	for i, j := range jobs {
 		results[i].TimeZone = j.TimeZone
 		if needed[i] {
-			targets, positions = append(targets, newTarget(j, policies[i])), append(positions, i)
+			targets = append(targets, newTarget(j, policies[i]))
+			positions = append(positions, i)
 		}
 	}
 	if len(targets) == 0 {
@@ -149,7 +152,8 @@ func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, po
 	for i, j := range jobs {
 		if j.DigestWindow > 0 && results[i].Verdict.Action == presend.Pass {
 			key := anyAddress(j)
-			if items[key] = append(items[key], i); len(items[key]) == 1 {
+			items[key] = append(items[key], i)
+			if len(items[key]) == 1 {
 				claimed = append(claimed, newTarget(j, policies[i]))
 			}
 		}
@@ -237,7 +241,8 @@ func anyAddress(j *store.Claimed) store.DigestBucket {
 
 func bucketOf(j *store.Claimed) store.DigestBucket {
 	b := anyAddress(j)
-	b.Recipient, b.RecipientKey = j.Recipient, j.RecipientKey
+	b.Recipient = j.Recipient
+	b.RecipientKey = j.RecipientKey
 	return b
 }
 
@@ -342,7 +347,8 @@ func (c *Check) wait(ctx context.Context, reason string) presend.Verdict {
 }
 
 func (c *Check) resultOf(t *Target) presend.Resolution {
-	j, r := &t.Job, t.Resolution
+	j := &t.Job
+	r := t.Resolution
 	if (t.Invalid != "" || t.InvalidZone) && logNow(&c.invalidLog) {
 		c.Logger.Error("job.resolve_invalid", "jobId", j.ID, "channel", j.Channel, "field", cmp.Or(t.Invalid, "TimeZone"))
 	}

@@ -100,7 +100,8 @@ func (c Check) StopFallbacks(ctx context.Context, primaries []*presend.Job) ([]b
 }
 
 func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (l list, err error) {
-	l.addresses, l.spans = make([]string, 0, len(jobs)), make([]span, len(jobs))
+	l.addresses = make([]string, 0, len(jobs))
+	l.spans = make([]span, len(jobs))
 	for i, j := range jobs {
 		endpoint, copies := inspect(j.Payload)
 		l.spans[i].start = len(l.addresses)
@@ -117,7 +118,8 @@ func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (l list, err err
 		}
 		l.spans[i].end = len(l.addresses)
 	}
-	if l.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, l.addresses); err == nil {
+	l.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, l.addresses)
+	if err == nil {
 		err = c.addUserOptOuts(ctx, &l, jobs)
 	}
 	if len(l.entries) == 0 || err != nil {
@@ -185,7 +187,8 @@ func (l *list) reason(j *presend.Job, user string, addresses ...string) (reason 
 			p := l.policies[category.Key(j.Tenant, j.Category)]
 			essential := p != nil && p.Essential
 			if stops := e.StopsFallback(essential); Blocks(&e, j.Claimed, essential) && !e.SparesJob(user) && (reason == "" || stops) {
-				reason, stopsFallback = e.Reason, stops
+				reason = e.Reason
+				stopsFallback = stops
 			}
 		}
 	}

@@ -83,7 +83,8 @@ func listed(value []byte) iter.Seq2[string, string] {
 			}
 		case '"':
 			for item := range addresslist.Split(string(strictjson.Unquote(value))) {
-				if item = strings.TrimSpace(item); !yield(item, item) {
+				item = strings.TrimSpace(item)
+				if !yield(item, item) {
 					return
 				}
 			}

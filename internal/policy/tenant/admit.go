@@ -83,7 +83,8 @@ func addQuotas(state *store.TenantState, l *store.TenantLimits, job *store.Claim
 	for channel := range store.Covering(job.Channel) {
 		if key, limit := (store.QuotaKey{Tenant: l.Tenant, Channel: channel}), l.Quotas[channel]; limit != (store.Quota{}) {
 			use := cmp.Or(state.Quotas[key], &store.QuotaUse{Limit: limit, CountCopies: l.CountCopies})
-			use.Jobs, use.Copies = append(use.Jobs, job.ID), use.Copies+copies
+			use.Jobs = append(use.Jobs, job.ID)
+			use.Copies = use.Copies + copies
 			state.Quotas[key] = use
 		}
 	}
@@ -107,7 +108,8 @@ func quotasOf(state *store.TenantState, of store.QuotaKey) (keys []store.QuotaKe
 // Decide admits or refuses each request, and updates the rate buckets in state. Requests must be ordered by priority, with
 // the early ones last. A job uses its rate and all its quotas and budgets, or none of them.
 func Decide(state *store.TenantState, requests []Request, random float64) (changes store.QuotaChanges) {
-	buckets, quotas := map[string]*bucket{}, map[store.QuotaKey]*quota{}
+	buckets := map[string]*bucket{}
+	quotas := map[store.QuotaKey]*quota{}
 	var covering []*quota
 	for i := range requests {
 		r := &requests[i]
@@ -144,11 +146,13 @@ func Decide(state *store.TenantState, requests []Request, random float64) (chang
 
 func (r *Request) decide(b *bucket, quotas []*quota, random float64) {
 	for _, q := range quotas {
-		if r.RetryAt, r.WaitsFor = q.postpone(r); r.WaitsFor != "" {
+		r.RetryAt, r.WaitsFor = q.postpone(r)
+		if r.WaitsFor != "" {
 			return
 		}
 		if p := q.full(r.ID, r.High); p != nil {
-			r.RetryAt, r.OverQuota = q.refuse(r, p), true
+			r.RetryAt = q.refuse(r, p)
+			r.OverQuota = true
 			r.overBudget, r.retryDue = q.budget, q.budget && !q.blocksAll(r.High)
 			return
 		}

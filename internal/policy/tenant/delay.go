@@ -30,7 +30,8 @@ func JobDelay(ctx context.Context, s *store.Store, pool *pgxpool.Pool, l *store.
 	for _, key := range quotasOf(state, r.quotaKey()) {
 		p := newQuota(state.Quotas[key], state.Now, &store.QuotaChanges{}).full(job.ID, job.Priority == store.HighPriority)
 		if p != nil && (d.Quota == nil || p.End.After(d.Quota.End)) {
-			d.Quota, d.QuotaChannel = p, key.Channel
+			d.Quota = p
+			d.QuotaChannel = key.Channel
 		}
 	}
 	if stored := state.Rates[l.Tenant]; stored != nil {

@@ -60,7 +60,8 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, parti
 		for _, key := range quotasOf(state, store.QuotaKey{Tenant: f.Tenant, Channel: f.Channel}) {
 			limit := state.Quotas[key].Limit
 			if overQuota[store.FullQuota{QuotaKey: key, High: f.Priority == store.HighPriority}] && (!w.Quota || w.ReserveLeft) {
-				w.Quota, w.QuotaChannel = true, key.Channel
+				w.Quota = true
+				w.QuotaChannel = key.Channel
 				w.ReserveLeft = limit.Reserve > 0 && !overQuota[store.FullQuota{QuotaKey: key, High: true}]
 			}
 			partitions[i].Lag = min(partitions[i].Lag, sinceReset(limit, state.Now))
@@ -70,7 +71,8 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, parti
 			partitions[i].Lag = min(partitions[i].Lag, sinceReset(state.Quotas[key].Limit, state.Now))
 		}
 		if w.Paused || w.Quota || w.Budget || overRate[f.Tenant] {
-			waits, partitions[i].Lag = append(waits, w), 0
+			waits = append(waits, w)
+			partitions[i].Lag = 0
 		}
 	}
 	return waits, nil

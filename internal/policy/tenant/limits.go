@@ -149,7 +149,8 @@ func (ls *Limits) hold(limits *store.TenantLimits, s scope, until time.Time) {
 
 // Held reports whether a tenant's jobs of a channel and priority must stay in the queue.
 func (ls *Limits) Held(tenant, channel string, priority int16, now time.Time) bool {
-	e, b := ls.entry(tenant), ls.budgets()
+	e := ls.entry(tenant)
+	b := ls.budgets()
 	return e != nil && (e.Paused() || e.held(scope{"", priority, ""}, now) || e.held(scope{channel, priority, ""}, now)) ||
 		b != nil && (b.held(scope{channel, priority, store.AllTenants}, now) || b.held(scope{channel, priority, tenant}, now))
 }
@@ -179,7 +180,8 @@ func (ls *Limits) Refresh(ctx context.Context) error {
 		ls.keepOnly(changed)
 		ls.reloadedAt = began
 	}
-	ls.readAt, ls.since = began, now.Add(-commitMargin)
+	ls.readAt = began
+	ls.since = now.Add(-commitMargin)
 	return nil
 }
 

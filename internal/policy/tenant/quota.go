@@ -54,7 +54,8 @@ type quota struct {
 }
 
 func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *quota {
-	limit, today := use.Limit, store.DayOf(now)
+	limit := use.Limit
+	today := store.DayOf(now)
 	first := today.FirstOfMonth()
 	q := &quota{
 		now:      now,
@@ -169,7 +170,8 @@ func (q *quota) reserve(r *Request) {
 		Copies:       r.Copies,
 	}
 	if q.budget {
-		next.Tenant, next.Copies = store.AllTenants, 0
+		next.Tenant = store.AllTenants
+		next.Copies = 0
 	}
 	if old := q.reserved[r.ID]; old != nil {
 		if old.InFlight && old.Copies >= next.Copies {

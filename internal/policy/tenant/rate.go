@@ -25,7 +25,8 @@ type bucket struct {
 
 func newBucket(b *store.RateBucket, rate float64, now time.Time) *bucket {
 	if b.Rate != rate || now.Before(b.FilledAt) {
-		b.RetryAt, b.HighUntil = time.Time{}, time.Time{}
+		b.RetryAt = time.Time{}
+		b.HighUntil = time.Time{}
 	}
 	earned := max(now.Sub(b.FilledAt).Seconds(), 0) * rate
 	b.Rate = rate
@@ -79,7 +80,8 @@ func (b *bucket) take(high bool, random float64) time.Time {
 
 // nextChance returns when an empty bucket may have a token. If the last one was only just taken, its worker may refund it.
 func (b *bucket) nextChance() time.Time {
-	next, recheck := b.availableAt(1), b.FilledAt.Add(maxRetryDelay)
+	next := b.availableAt(1)
+	recheck := b.FilledAt.Add(maxRetryDelay)
 	if b.Tokens < b.Rate*maxRetryDelay.Seconds() && recheck.Before(next) {
 		return recheck
 	}

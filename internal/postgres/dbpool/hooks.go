@@ -126,9 +126,11 @@ func (b *Background) Do(in string, call func() error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if permanent {
-		b.failure, b.until = err, time.Time{}
+		b.failure = err
+		b.until = time.Time{}
 	} else if b.failure == nil || !b.until.IsZero() {
-		b.failure, b.until = err, time.Now().Add(refusalPause)
+		b.failure = err
+		b.until = time.Now().Add(refusalPause)
 	}
 	return err
 }

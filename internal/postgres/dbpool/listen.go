@@ -59,7 +59,8 @@ func without(pool *pgxpool.Pool) func() bool {
 	return func() bool {
 		s := pool.Stat()
 		vain := s.NewConnsCount() > tried && s.AcquireCount() == lent
-		tried, lent = s.NewConnsCount(), s.AcquireCount()
+		tried = s.NewConnsCount()
+		lent = s.AcquireCount()
 		return vain && s.AcquiredConns()+s.IdleConns() == 0
 	}
 }

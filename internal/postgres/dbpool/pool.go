@@ -100,7 +100,8 @@ func logWarnings(ctx context.Context, pool *pgxpool.Pool, name string, log *slog
 func checkSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, limit time.Duration) (version int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if version, err = schema.Check(ctx, pool, s.Schema()); err != nil {
+	version, err = schema.Check(ctx, pool, s.Schema())
+	if err != nil {
 		return version, err
 	}
 	return version, s.Detect(ctx, pool)

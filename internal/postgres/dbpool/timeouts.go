@@ -24,7 +24,8 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 		return
 	}
 	cfg.ConnectTimeout = loginTimeout
-	dial, silent := cfg.DialFunc, new(atomic.Int32)
+	dial := cfg.DialFunc
+	silent := new(atomic.Int32)
 	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()

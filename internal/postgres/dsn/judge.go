@@ -47,7 +47,8 @@ func nearest(name string) (found string) {
 	least := min(most, len(name)/2) + 1
 	consider := func(known string) {
 		if d := suggest.Distance(name, known); d < least {
-			least, found = d, known
+			least = d
+			found = known
 		}
 	}
 	for _, p := range clientParameters {

@@ -95,7 +95,8 @@ func (t *Throttle) run() {
 func (t *Throttle) startsAgain() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.running, t.again = t.again, false
+	t.running = t.again
+	t.again = false
 	return t.running
 }
 

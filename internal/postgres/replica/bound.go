@@ -36,7 +36,8 @@ func (b *bound) written(at time.Time, lsn int64) {
 // replayed reports whether the standby has replayed all known writes.
 func (b *bound) replayed(lsn int64) bool {
 	for len(b.marks) > 0 && b.marks[0].lsn <= lsn {
-		b.asOf, b.marks = b.marks[0].at, b.marks[1:]
+		b.asOf = b.marks[0].at
+		b.marks = b.marks[1:]
 	}
 	if len(b.marks) > 0 {
 		return false

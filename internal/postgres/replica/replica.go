@@ -124,7 +124,8 @@ func (r *Reads) try(
 ) (complete bool, err error) {
 	within, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if complete, err = ask(within, standby); store.MayRepeat(err) {
+	complete, err = ask(within, standby)
+	if store.MayRepeat(err) {
 		complete, err = ask(within, standby)
 	}
 	if ctx.Err() == nil && !isBenign(err) {
@@ -205,7 +206,8 @@ func (r *Reads) run(ctx context.Context, done chan struct{}) {
 	err := r.compare(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.looking, r.lookedAt = nil, time.Now()
+	r.looking = nil
+	r.lookedAt = time.Now()
 	switch {
 	case err == nil:
 		r.unavailable = false
@@ -235,7 +237,8 @@ func (r *Reads) compare(ctx context.Context) error {
 		case !replayed.Standby && written.Valid:
 			return errNoStandby
 		}
-		caughtUp, behind := !replayed.LSN.Valid, false
+		caughtUp := !replayed.LSN.Valid
+		behind := false
 		r.learn(func(b *bound) {
 			if replayed.LSN.Valid {
 				caughtUp = b.replayed(replayed.LSN.Int64)

@@ -84,7 +84,8 @@ func parseKey(text string) (Key, error) {
 	if len(parts) != 3 {
 		return Key{}, errors.New("must have the form key:tenant:scope+scope")
 	}
-	secret, tenant := parts[0], parts[1]
+	secret := parts[0]
+	tenant := parts[1]
 	wrong := wrongTenant(tenant)
 	switch {
 	case len(secret) < MinKeyBytes || len(secret) > MaxKeyBytes:

@@ -190,17 +190,21 @@ func (r *Ring) age() time.Duration {
 }
 
 func (r *Ring) refresh() {
-	began, done := time.Now(), make(chan struct{})
-	r.began, r.refreshing = began, done
+	began := time.Now()
+	done := make(chan struct{})
+	r.began = began
+	r.refreshing = done
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)
 		defer cancel()
 		known, err := r.read(ctx)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.failed, r.failedAt = err, time.Now()
+		r.failed = err
+		r.failedAt = time.Now()
 		if err == nil {
-			r.known, r.seen = &known, began
+			r.known = &known
+			r.seen = began
 		}
 		r.refreshing = nil
 		r.ended++

@@ -98,11 +98,13 @@ type state struct {
 }
 
 func (s *state) fail(check, reason string) {
-	s.failing, s.reasons = append(s.failing, check), append(s.reasons, reason)
+	s.failing = append(s.failing, check)
+	s.reasons = append(s.reasons, reason)
 }
 
 func (s *state) impair(check, reason string) {
-	s.impaired, s.reasons = append(s.impaired, check), append(s.reasons, reason)
+	s.impaired = append(s.impaired, check)
+	s.reasons = append(s.reasons, reason)
 }
 
 func (s *state) reason() string { return strings.Join(s.reasons, "; ") }
@@ -156,7 +158,8 @@ func (c *Checker) logChange(s state) {
 	if c.draining.Load() || starting || c.known && now == c.failing {
 		return
 	}
-	c.known, c.failing = true, now
+	c.known = true
+	c.failing = now
 	attrs := []any{"failing", s.failing, "reason", s.reason()}
 	if len(s.impaired) > 0 {
 		attrs = append(attrs, "impaired", s.impaired)

@@ -106,7 +106,8 @@ func (s *server) state() (db Database, standby, guarded bool, err error) {
 		err = ask(s.Pool)
 		return s.Pool, standby, guarded, err
 	}
-	if err = ask(s.Own); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+	err = ask(s.Own)
+	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		err = ask(s.Own)
 	}
 	if err != nil && ask(s.Pool) == nil {

@@ -80,7 +80,8 @@ func (c *conn) allow() (last bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	until := time.Now().Add(c.stall)
-	if last = !c.deadline.IsZero() && c.deadline.Before(until); last {
+	last = !c.deadline.IsZero() && c.deadline.Before(until)
+	if last {
 		until = c.deadline
 	}
 	return last, c.Conn.SetWriteDeadline(until)

@@ -135,7 +135,8 @@ func loggedPath(pattern, path string) string {
 	if !found {
 		return "*"
 	}
-	segments, given := strings.Split(route, "/"), strings.Split(path, "/")
+	segments := strings.Split(route, "/")
+	given := strings.Split(path, "/")
 	for i, segment := range segments {
 		if strings.HasPrefix(segment, "{") && segment != "{user}" && i < len(given) && isID(given[i]) {
 			segments[i] = given[i]

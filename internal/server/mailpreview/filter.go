@@ -41,7 +41,8 @@ func filter(body string) string {
 	var out strings.Builder
 	var opened string // the element that the previous token opened
 	for z := html.NewTokenizer(strings.NewReader(body)); z.Next() != html.ErrorToken; {
-		token, parent := z.Token(), opened
+		token := z.Token()
+		parent := opened
 		opened = ""
 		switch token.Type {
 		case html.TextToken:

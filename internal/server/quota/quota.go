@@ -50,7 +50,8 @@ func New(size int64) *Total {
 // nothing, and divides the rest equally.
 func NewTurns(size, spare int64) *Total {
 	t := New(size)
-	t.turns, t.spare = true, spare
+	t.turns = true
+	t.spare = spare
 	return t
 }
 
@@ -94,7 +95,8 @@ func (p *Part) refusal(n int64) (err error) {
 	share := (t.size - t.used + outer) / 2
 	for _, path := range p.paths {
 		held := t.inner[path]
-		if share = (share - outer + held) / 2; held > 0 && held+n > share {
+		share = (share - outer + held) / 2
+		if held > 0 && held+n > share {
 			err = ErrShare
 		} else if err != nil {
 			err = ErrFull
@@ -115,7 +117,8 @@ func (p *Part) add(n int64) {
 	p.of.hold(p.key, n)
 	p.held += n
 	for _, path := range p.paths {
-		if p.of.inner[path] += n; p.of.inner[path] == 0 {
+		p.of.inner[path] += n
+		if p.of.inner[path] == 0 {
 			delete(p.of.inner, path)
 		}
 	}
@@ -124,7 +127,8 @@ func (p *Part) add(n int64) {
 // Wait blocks until it acquires n more, capped at the total size. It returns context.Canceled if ctx is cancelled, and
 // ErrShare or ErrFull at its deadline.
 func (p *Part) Wait(ctx context.Context, n int64) error {
-	t, w := p.of, &waiter{min(n, p.of.size), make(chan struct{})}
+	t := p.of
+	w := &waiter{min(n, p.of.size), make(chan struct{})}
 	t.mu.Lock()
 	t.enqueue(p.key, w)
 	t.serve()
@@ -154,7 +158,8 @@ func (p *Part) Release() {
 // allows reports whether key may take n more. A key that holds nothing may take all free capacity, so that fairness
 // never blocks a small server.
 func (t *Total) allows(key string, n int64) bool {
-	free, held := t.size-t.used-n, t.held[key]
+	free := t.size - t.used - n
+	held := t.held[key]
 	switch {
 	case free < 0:
 		return false
@@ -192,7 +197,8 @@ func (t *Total) reason(key string, n int64) error {
 
 func (t *Total) hold(key string, n int64) {
 	t.used += n
-	if t.held[key] += n; t.held[key] == 0 {
+	t.held[key] += n
+	if t.held[key] == 0 {
 		delete(t.held, key)
 	}
 }
@@ -221,7 +227,8 @@ func (t *Total) serve() {
 			t.hold(l.key, w.n)
 			close(w.ready)
 			t.lines = slices.Delete(t.lines, i, i+1)
-			if l.waiting = l.waiting[1:]; len(l.waiting) > 0 {
+			l.waiting = l.waiting[1:]
+			if len(l.waiting) > 0 {
 				t.lines = append(t.lines, l)
 			}
 		case t.held[l.key] == 0:

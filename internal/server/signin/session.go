@@ -35,7 +35,8 @@ func begin(key string, now time.Time) session {
 
 // renewed extends the idle expiry, up to the absolute expiry.
 func (s session) renewed(now time.Time) session {
-	if s.end = now.Add(idleFor); s.end.After(s.last) {
+	s.end = now.Add(idleFor)
+	if s.end.After(s.last) {
 		s.end = s.last
 	}
 	return s

@@ -249,7 +249,8 @@ func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to s
 	}
 	switch {
 	case errors.Is(err, errNoRead):
-		again.Status, again.Text = http.StatusForbidden, "This API key does not have the read scope."
+		again.Status = http.StatusForbidden
+		again.Text = "This API key does not have the read scope."
 		fallthrough
 	case errors.Is(err, auth.ErrUnknownKey):
 		httpserver.Explain(r.Context(), "sign-in refused")

@@ -110,7 +110,8 @@ func (h *Handler) documentOwnReports() {
 
 // reportsRoute adds what all providers have in common.
 func reportsRoute(op huma.Operation) route.Route {
-	op.Method, op.Tags = http.MethodPost, []string{"webhooks"}
+	op.Method = http.MethodPost
+	op.Tags = []string{"webhooks"}
 	op.Description += " A provider without a REPORTS_* setting returns 404."
 	return route.Route{
 		Op:        op,

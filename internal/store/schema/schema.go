@@ -75,7 +75,8 @@ func rights() (tables, privileges []string) {
 			if table == redrives && privilege == "DELETE" {
 				continue
 			}
-			tables, privileges = append(tables, table), append(privileges, privilege)
+			tables = append(tables, table)
+			privileges = append(privileges, privilege)
 		}
 	}
 	return tables, privileges
@@ -244,7 +245,8 @@ func checkObjects(ctx context.Context, db Querier, name string) error {
 		e.Right = ""
 		e.Role = ""
 	case e.Right == "policy":
-		e.Problem, e.Right = RowsHidden, ""
+		e.Problem = RowsHidden
+		e.Right = ""
 	default:
 		e.Problem = RightMissing
 	}

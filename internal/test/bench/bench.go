@@ -96,7 +96,8 @@ func (b *bench) prepare(ctx context.Context, folder string, selected []measureme
 	if !slices.Contains(names(selected), "http") && !slices.Contains(names(selected), "idle") {
 		return nil
 	}
-	if b.binaries = os.Getenv("NOTIFYQ_TEST_BINARIES"); b.binaries != "" {
+	b.binaries = os.Getenv("NOTIFYQ_TEST_BINARIES")
+	if b.binaries != "" {
 		return nil
 	}
 	b.binaries = folder
@@ -146,7 +147,8 @@ func (b *bench) contend(ctx context.Context, m measurement, c contender) (f figu
 		err = errors.Join(err, dropped)
 	}()
 	t := c.task
-	t.DSN, t.Binaries = b.dsn(name), b.binaries
+	t.DSN = b.dsn(name)
+	t.Binaries = b.binaries
 	if b.profiles != "" && t.build == "" {
 		t.Profile = profilePath(b.profiles, m, c)
 	}
@@ -164,7 +166,8 @@ func runWithServers(ctx context.Context, t task) (figures, error) {
 		}
 		defer proxy.Close()
 		t.DSN = dsn
-		if out["ping ms"], err = pingTime(ctx, dsn); err != nil {
+		out["ping ms"], err = pingTime(ctx, dsn)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -196,7 +199,8 @@ func (b *bench) past(ctx context.Context, conn *pgx.Conn, t task) (from string, 
 		if _, err := conn.Exec(ctx, "create database "+name); err != nil {
 			return "", err
 		}
-		t.Do, t.DSN = "notifyq past", b.dsn(name)
+		t.Do = "notifyq past"
+		t.DSN = b.dsn(name)
 		if _, err := runChild(ctx, t); err != nil {
 			return "", err
 		}

@@ -48,7 +48,8 @@ func (o options) runBeside(ctx context.Context) error {
 
 // findBuild checks, without running it, that path is a build of this command. It returns the absolute path and the Go version.
 func findBuild(path string) (program, version string, err error) {
-	if program, err = filepath.Abs(path); err != nil { // a bare name would be looked up in PATH
+	program, err = filepath.Abs(path)
+	if err != nil { // a bare name would be looked up in PATH
 		return "", "", err
 	}
 	if _, err := exec.LookPath(program); err != nil {
@@ -128,9 +129,11 @@ func takeTurns(ctx context.Context, rounds int, all []*comparison, run runner) e
 // measure runs the task once with each build.
 func (c *comparison) measure(ctx context.Context, otherFirst bool, run runner) (p pair, err error) {
 	for _, ofOther := range []bool{otherFirst, !otherFirst} {
-		build, into := "this build", &p.This
+		build := "this build"
+		into := &p.This
 		if ofOther {
-			build, into = "the other build", &p.Other
+			build = "the other build"
+			into = &p.Other
 		}
 		f, err := run(ctx, ofOther, c.measurement, c.contender)
 		if err != nil {

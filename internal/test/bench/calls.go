@@ -95,7 +95,8 @@ func measureNotices(ctx context.Context, t task) (figures, error) {
 	var stored int
 	startProfile()
 	for end := time.Now().Add(t.Lasting); time.Now().Before(end); {
-		w, r := httptest.NewRecorder(), a.noticeRequest(ctx, t)
+		w := httptest.NewRecorder()
+		r := a.noticeRequest(ctx, t)
 		began := time.Now()
 		handler.ServeHTTP(w, r)
 		took = append(took, milliseconds(time.Since(began)))
@@ -139,7 +140,8 @@ type caller struct {
 
 // time measures one call in a transaction.
 func (c *caller) time(call func() error) error {
-	before, began := c.wire.Load(), time.Now()
+	before := c.wire.Load()
+	began := time.Now()
 	err := call()
 	c.ms, c.trips = append(c.ms, milliseconds(time.Since(began))), append(c.trips, float64(c.wire.Load()-before))
 	return err

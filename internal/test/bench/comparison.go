@@ -33,7 +33,8 @@ type compared struct {
 func (c *comparison) compare(figure string) compared {
 	var this, other, ratios []float64
 	for _, p := range c.rounds {
-		this, other = append(this, p.This[figure]), append(other, p.Other[figure])
+		this = append(this, p.This[figure])
+		other = append(other, p.Other[figure])
 		if p.This[figure] != 0 && p.Other[figure] != 0 {
 			ratios = append(ratios, p.This[figure]/p.Other[figure])
 		}

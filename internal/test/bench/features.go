@@ -123,7 +123,10 @@ func noticeFeatures() []feature {
 			parts: `{{define "text"}}{{.User.Unread}} unread{{end}}`,
 		},
 		{name: "digest", readsContent: true, via: func(v *users.Via) { v.Digest = time.Second }},
-		{name: "fallback", via: func(v *users.Via) { v.Fallback, v.FallbackAfter = notifyq.ChannelSMS, time.Hour }},
+		{name: "fallback", via: func(v *users.Via) {
+			v.Fallback = notifyq.ChannelSMS
+			v.FallbackAfter = time.Hour
+		}},
 		{name: textFeature, readsContent: true, parts: `{{define "text"}}{{.TextFromHTML}}{{end}}`},
 		{
 			name:         "Funcs",
@@ -159,7 +162,8 @@ func workerFeatures() []feature {
 			name: "RateShared",
 			worker: func(cfg *notifyq.WorkerConfig) {
 				p := cfg.Providers[notifyq.ChannelEmail]
-				p.RatePerSecond, p.RateShared = 100_000, true
+				p.RatePerSecond = 100_000
+				p.RateShared = true
 				cfg.Providers[notifyq.ChannelEmail] = p
 			},
 		},
@@ -189,7 +193,10 @@ func workerFeatures() []feature {
 			readsContent: true,
 			store:        func(ctx context.Context, q *queue) error { return q.fillSuppressions(ctx, 10_000) },
 		},
-		{name: "quiet hours", policy: func(p *notifyq.Policy) { p.TimeZone, p.QuietHours = "UTC", distantQuietHours() }},
+		{name: "quiet hours", policy: func(p *notifyq.Policy) {
+			p.TimeZone = "UTC"
+			p.QuietHours = distantQuietHours()
+		}},
 		{name: "category limit", policy: func(p *notifyq.Policy) { p.Limits = []notifyq.CategoryLimit{{Max: 5, Window: time.Hour}} }},
 	}
 }
@@ -208,8 +215,10 @@ func featureCosts(o options) []measurement {
 				continue
 			}
 			t := base
-			t.Do, t.Feature = "notifyq mailing", f.name
-			t.SMTP, t.Scheduling = true, true
+			t.Do = "notifyq mailing"
+			t.Feature = f.name
+			t.SMTP = true
+			t.Scheduling = true
 			apply(f.task, &t)
 			m.contenders = append(m.contenders, contender{f.name, t})
 			if f.name != plainFeature {

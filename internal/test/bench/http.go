@@ -86,7 +86,8 @@ func startBinary(ctx context.Context, t task, name string, settings ...string) (
 	ready := &load{api: a, client: http.DefaultClient}
 	for range 100 {
 		time.Sleep(50 * time.Millisecond)
-		if err = ready.request(ctx, http.MethodGet, "/readyz", nil, http.StatusOK, nil); err == nil {
+		err = ready.request(ctx, http.MethodGet, "/readyz", nil, http.StatusOK, nil)
+		if err == nil {
 			return a, nil
 		}
 	}

@@ -57,7 +57,8 @@ func idleNotifyq(ctx context.Context, t task) (figures, error) {
 }
 
 func idleRiver(ctx context.Context, t task) (figures, error) {
-	t.roundTrips, t.Untuned = &roundTrips{}, true
+	t.roundTrips = &roundTrips{}
+	t.Untuned = true
 	pool, client, err := openRiver(ctx, t, &messenger{})
 	if err != nil {
 		return nil, err

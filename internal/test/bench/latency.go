@@ -90,7 +90,8 @@ func numbered(t task, i int) notifyq.Notification {
 
 // openTimed opens a queue and starts a worker with a timed provider. done stops the worker and closes the queue.
 func openTimed(ctx context.Context, t task) (q *queue, watch *stopwatch, done func() error, err error) {
-	if q, err = openQueue(ctx, t); err != nil {
+	q, err = openQueue(ctx, t)
+	if err != nil {
 		return nil, nil, nil, err
 	}
 	watch = newStopwatch()

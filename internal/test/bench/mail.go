@@ -229,7 +229,8 @@ func measureBatches(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	startProfile()
-	began, stop := time.Now(), running(ctx, w)
+	began := time.Now()
+	stop := running(ctx, w)
 	err = emptied(ctx, a.pool, anyJobLeft, func() bool { return true })
 	out := figures{"calls": float64(p.n.Load()), "s": time.Since(began).Seconds()}
 	stopProfile()

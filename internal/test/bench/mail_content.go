@@ -108,7 +108,8 @@ func (s *mailSink) receive(to string, data []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mails == 0 {
-		s.recipients, s.links = map[string]bool{}, map[string]bool{}
+		s.recipients = map[string]bool{}
+		s.links = map[string]bool{}
 	}
 	if s.mails%50 == 0 && s.err == nil {
 		if err := s.checkContent(to, data); err != nil {

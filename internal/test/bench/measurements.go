@@ -136,7 +136,10 @@ func drains(o options) []measurement {
 // schedules returns the measurements of scheduling throughput.
 func schedules(o options) []measurement {
 	drain := drainer(o.n(200_000, 2_000))
-	singly := func(t *task) { t.Jobs, t.Clients = o.n(20_000, 500), 16 }
+	singly := func(t *task) {
+		t.Jobs = o.n(20_000, 500)
+		t.Clients = 16
+	}
 	return []measurement{
 		{
 			name:       "schedule16",

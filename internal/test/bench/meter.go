@@ -37,7 +37,8 @@ func settle(ctx context.Context, pool *pgxpool.Pool, t task, table string) (*met
 		return m, nil
 	}
 	var err error
-	if m.holder, err = pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead}); err != nil {
+	m.holder, err = pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
+	if err != nil {
 		return nil, err
 	}
 	_, err = m.holder.Exec(ctx, "select count(*) from "+table)

@@ -71,7 +71,8 @@ func openRiver[T river.JobArgs](ctx context.Context, t task, w river.Worker[T]) 
 		Logger:  slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	}
 	if !t.Untuned {
-		cfg.FetchCooldown, cfg.FetchPollInterval = 2*time.Millisecond, 20*time.Millisecond
+		cfg.FetchCooldown = 2 * time.Millisecond
+		cfg.FetchPollInterval = 20 * time.Millisecond
 	}
 	client, err := river.NewClient(riverpgxv5.New(pool), cfg)
 	return pool, client, err

@@ -40,8 +40,10 @@ func startRelay(ctx context.Context, secure bool, delay time.Duration, receive f
 		roots := x509.NewCertPool()
 		roots.AddCert(https.Certificate())
 		r.tls = &tls.Config{Certificates: https.TLS.Certificates}
-		r.client.TLS, r.client.TLSConfig = smtp.TLSStartTLS, &tls.Config{RootCAs: roots, ServerName: r.client.Host}
-		r.client.Username, r.client.Password = "bench", "password"
+		r.client.TLS = smtp.TLSStartTLS
+		r.client.TLSConfig = &tls.Config{RootCAs: roots, ServerName: r.client.Host}
+		r.client.Username = "bench"
+		r.client.Password = "password"
 	}
 	go acceptAll(ln, r.serve)
 	return r, nil
@@ -53,7 +55,8 @@ func (r *smtpRelay) serve(conn net.Conn) {
 		conn = delayWrites(conn, r.delay)
 	}
 	defer conn.Close()
-	in, out := bufio.NewReaderSize(conn, 64<<10), bufio.NewWriter(conn)
+	in := bufio.NewReaderSize(conn, 64<<10)
+	out := bufio.NewWriter(conn)
 	reply := func(line string) { // the next read reports a failure
 		_, _ = out.WriteString(line + "\r\n")
 		if in.Buffered() == 0 { // pipelined commands are answered together
@@ -83,7 +86,8 @@ func (r *smtpRelay) serve(conn net.Conn) {
 			reply("250 ok")
 		case "DATA":
 			reply("354 continue")
-			if data, err = appendData(data[:0], in); err != nil {
+			data, err = appendData(data[:0], in)
+			if err != nil {
 				return
 			}
 			r.receive(to, data)

@@ -83,7 +83,8 @@ func (r *result) judge(t target) string {
 		return fmt.Sprintf("%s: %s %s, target at most %s%s", of, number(got), t.figure, number(t.atMost), missed(got > t.atMost))
 	}
 	figure := cmp.Or(t.figure, r.figure)
-	mine, other := r.median(of, figure), r.median(t.to, figure)
+	mine := r.median(of, figure)
+	other := r.median(t.to, figure)
 	if other == 0 || mine == 0 {
 		return ""
 	}

@@ -27,20 +27,25 @@ func inTransactions(o options) []measurement {
 		return contender{name, t}
 	}
 	inRiver := func(t *task) { t.Do = strings.Replace(t.Do, "notifyq", "river", 1) }
-	tuned, apart := func(t *task) { t.Untuned = false }, func(t *task) { t.Apart = true }
+	tuned := func(t *task) { t.Untuned = false }
+	apart := func(t *task) { t.Apart = true }
 	held := func(t *task) { t.Held, t.Lasting = true, o.lasting(10*time.Minute, t.Lasting) }
 	steady := plain
 	first := plain
 	busy := plain
 	enqueue := plain
-	steady.PerSecond, steady.Lasting = 100, o.lasting(15*time.Second, 100*time.Millisecond)
+	steady.PerSecond = 100
+	steady.Lasting = o.lasting(15*time.Second, 100*time.Millisecond)
 	first.PerSecond = 1
 	first.Lasting = time.Second
 	first.Idle = o.lasting(time.Minute, time.Millisecond)
-	busy.Clients, busy.Lasting = 16, o.lasting(15*time.Second, 100*time.Millisecond)
-	enqueue.Do, enqueue.Jobs = "interleaved enqueue", o.n(5000, 20)
+	busy.Clients = 16
+	busy.Lasting = o.lasting(15*time.Second, 100*time.Millisecond)
+	enqueue.Do = "interleaved enqueue"
+	enqueue.Jobs = o.n(5000, 20)
 	slow := steady
-	slow.PerSecond, slow.Lasting = 300, o.lasting(time.Minute, steady.Lasting)
+	slow.PerSecond = 300
+	slow.Lasting = o.lasting(time.Minute, steady.Lasting)
 	return []measurement{
 		{
 			name:   "commit",
@@ -172,7 +177,8 @@ func (s *shop) trade(ctx context.Context, t task) (figures, error) {
 	for range max(t.Clients, 16) {
 		callers.Go(func() error {
 			for ctx.Err() == nil {
-				i, at := int(next.Add(1))-1, time.Since(m.began)
+				i := int(next.Add(1)) - 1
+				at := time.Since(m.began)
 				if t.PerSecond > 0 {
 					at = max(at, time.Duration(float64(i)/t.PerSecond*float64(time.Second)))
 				}
@@ -203,7 +209,8 @@ func (s *shop) warmUp(ctx context.Context, t task) error {
 	if err := s.open(ctx); err != nil {
 		return err
 	}
-	t.Jobs, t.Clients = warmUpJobs-1, 16
+	t.Jobs = warmUpJobs - 1
+	t.Clients = 16
 	err := errors.Join(each(ctx, t, func(ctx context.Context, i int) error { return s.order(ctx, i, true) }), s.watch.wait(ctx))
 	s.watch.reset()
 	s.enqueuing.Store(0)
@@ -260,7 +267,8 @@ func commitRiver(ctx context.Context, t task) (figures, error) {
 	if err := client.Start(ctx); err != nil {
 		return nil, err
 	}
-	s.pool, s.enqueue = pool, riverEnqueuer(client, t)
+	s.pool = pool
+	s.enqueue = riverEnqueuer(client, t)
 	out, err := s.trade(ctx, t)
 	return out, errors.Join(err, client.Stop(ctx))
 }

@@ -50,7 +50,8 @@ func openAudience(ctx context.Context, t task, size int, channel notifyq.Channel
 	}
 	apply(f.client, &cfg)
 	set.Attach(&cfg)
-	if q.client, err = notifyq.NewClient(q.pool, cfg); err != nil {
+	q.client, err = notifyq.NewClient(q.pool, cfg)
+	if err != nil {
 		return nil, err
 	}
 	people, err := users.New(q.pool, q.client, users.Config{URL: siteURL, Templates: set})

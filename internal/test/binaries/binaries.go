@@ -68,8 +68,10 @@ func (b *sharedBuild) acquire(t testing.TB) string {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.users++; b.users == 1 {
-		if b.dir, b.err = os.MkdirTemp("", "notifyq-binaries-"); b.err == nil {
+	b.users++
+	if b.users == 1 {
+		b.dir, b.err = os.MkdirTemp("", "notifyq-binaries-")
+		if b.err == nil {
 			b.err = build(t.Context(), b.dir, b.race)
 		}
 	}
@@ -83,7 +85,8 @@ func (b *sharedBuild) acquire(t testing.TB) string {
 func (b *sharedBuild) release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.users--; b.users == 0 {
+	b.users--
+	if b.users == 0 {
 		_ = os.RemoveAll(b.dir)
 	}
 }

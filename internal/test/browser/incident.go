@@ -50,7 +50,8 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 		return nil, err
 	}
 	m := &incident{client: client, pool: pool, schema: schema}
-	if m.people, err = users.New(pool, client, users.Config{}); err != nil {
+	m.people, err = users.New(pool, client, users.Config{})
+	if err != nil {
 		return nil, err
 	}
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))

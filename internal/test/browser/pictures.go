@@ -22,9 +22,11 @@ func takePictures(ctx context.Context, base, folder, only string, m *incident) e
 	}
 	ctx, end := openBrowser(ctx)
 	defer end()
-	capture, height := chromedp.FullScreenshot(100), int64(800)
+	capture := chromedp.FullScreenshot(100)
+	height := int64(800)
 	if only != "" {
-		capture, height = chromedp.CaptureScreenshot(), 1088
+		capture = chromedp.CaptureScreenshot()
+		height = 1088
 	}
 	for name, s := range m.scenes() {
 		open := s.open(base)

@@ -38,7 +38,8 @@ func (s sample) notification(order int) notifyq.Notification {
 		Payload:        []byte(`{"text":"Your parcel arrives today."}`),
 	}
 	if s.channel == notifyq.ChannelEmail {
-		n.Payload, n.Group = []byte(letter), "spring-sale"
+		n.Payload = []byte(letter)
+		n.Group = "spring-sale"
 	}
 	if s.name == "reminder" {
 		n.Delay = 26 * time.Hour

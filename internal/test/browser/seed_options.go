@@ -12,7 +12,8 @@ import (
 
 // seedOptions adds suppressions, category policies, a paused group, a sensitive job with a fallback, and a digest item.
 func (m *incident) seedOptions(ctx context.Context) error {
-	retail, op := m.client.ForTenant("retail"), notifyq.Operation{Actor: "ops"}
+	retail := m.client.ForTenant("retail")
+	op := notifyq.Operation{Actor: "ops"}
 	text := []byte(`{"text":"Hello"}`)
 	for id, n := range map[*uuid.UUID]notifyq.Notification{
 		&m.sensitive: {

@@ -58,7 +58,8 @@ func (m *incident) seedLimits(ctx context.Context) error {
 	op := notifyq.Operation{Actor: "ops", Reason: "unpaid invoice"}
 	quotas := map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1}, notifyq.ChannelPush: {Daily: 2000, Monthly: 25_000}}
 	_, err := m.client.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) {
-		l.Backlog, l.Caps = 100_000, notifyq.Caps{ContentBytes: 100_000_000, WebhookEndpoints: 10}
+		l.Backlog = 100_000
+		l.Caps = notifyq.Caps{ContentBytes: 100_000_000, WebhookEndpoints: 10}
 		l.Quotas = map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Monthly: 1_000_000}}
 	}, notifyq.Operation{Actor: "ops", Reason: "standard plan"})
 	err = errors.Join(
@@ -72,9 +73,11 @@ func (m *incident) seedLimits(ctx context.Context) error {
 	)
 	for order := range 2 {
 		n := sample{name: "offer", channel: notifyq.ChannelEmail, recipient: "finn#@example.com"}.notification(order)
-		n.Tenant, n.Group = "outlet", ""
+		n.Tenant = "outlet"
+		n.Group = ""
 		made, failed := m.client.Schedule(ctx, n)
-		m.ofPausedTenant, err = made.ID, errors.Join(err, failed)
+		m.ofPausedTenant = made.ID
+		err = errors.Join(err, failed)
 	}
 	return err
 }

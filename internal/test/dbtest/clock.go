@@ -43,7 +43,8 @@ func NewAhead(t testing.TB, ahead time.Duration) *DB {
 	cfg.ConnConfig.RuntimeParams["search_path"] = db.Schema + ", pg_catalog"
 	db.Pool.Close()
 	var err error
-	if db.Pool, err = pgxpool.NewWithConfig(t.Context(), cfg); err != nil {
+	db.Pool, err = pgxpool.NewWithConfig(t.Context(), cfg)
+	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
 	return db

@@ -62,11 +62,13 @@ func (p *databasePool) lend(t testing.TB) (d *database, err error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if d = p.lent[t]; d != nil {
+	d = p.lent[t]
+	if d != nil {
 		return d, nil
 	}
 	if last := len(p.idle) - 1; last >= 0 {
-		d, p.idle = p.idle[last], p.idle[:last]
+		d = p.idle[last]
+		p.idle = p.idle[:last]
 	} else if d, err = p.create(t.Context()); err != nil {
 		return nil, err
 	}

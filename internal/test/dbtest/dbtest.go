@@ -103,7 +103,8 @@ func (b *binary) start(t testing.TB) *databasePool {
 	}
 	if b.server == nil && b.err == nil {
 		var admin *pgxpool.Pool
-		if b.server, admin, b.err = startShared(); b.err == nil {
+		b.server, admin, b.err = startShared()
+		if b.err == nil {
 			b.databases, b.err = newDatabasePool(b.server.URL(), admin)
 		}
 	}

@@ -122,7 +122,8 @@ func awaitPooler(t testing.TB, address string) {
 	var err error
 	for range 200 {
 		var conn *pgx.Conn
-		if conn, err = pgx.Connect(t.Context(), address); err == nil {
+		conn, err = pgx.Connect(t.Context(), address)
+		if err == nil {
 			_ = conn.Close(t.Context())
 			return
 		}

@@ -96,7 +96,8 @@ func (p *schemaPool) pop() (s pooledSchema, ok bool) {
 	if len(p.idle) == 0 {
 		return s, false
 	}
-	s, p.idle = p.idle[0], p.idle[1:]
+	s = p.idle[0]
+	p.idle = p.idle[1:]
 	return s, true
 }
 
@@ -104,7 +105,8 @@ func (p *schemaPool) create(ctx context.Context) (s pooledSchema, err error) {
 	if p.citus {
 		return p.createDistributed(ctx)
 	}
-	if s.name, err = createSchema(ctx, p.admin); err != nil {
+	s.name, err = createSchema(ctx, p.admin)
+	if err != nil {
 		return s, err
 	}
 	if err := p.admin.QueryRow(ctx, `select oid from pg_namespace where nspname = $1`, s.name).Scan(&s.oid); err != nil {

@@ -143,7 +143,8 @@ func (c *conn) inspect(request []byte) {
 
 func (c *conn) forwardResponses() {
 	p := c.proxy
-	in, out := bufio.NewReaderSize(c.server, bufferSize), bufio.NewWriterSize(c.client, bufferSize)
+	in := bufio.NewReaderSize(c.server, bufferSize)
+	out := bufio.NewWriterSize(c.client, bufferSize)
 	defer out.Flush()
 	var tx transaction
 	var m message

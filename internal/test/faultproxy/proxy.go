@@ -142,7 +142,10 @@ func (p *Proxy) Vanish() {
 
 // Redirect sends new connections to target. Open connections are not affected.
 func (p *Proxy) Redirect(target string) {
-	p.locked(func() { p.target, p.vanished = target, false })
+	p.locked(func() {
+		p.target = target
+		p.vanished = false
+	})
 }
 
 // Delay adds latency in each direction until undo is called.
@@ -182,5 +185,8 @@ func (p *Proxy) DropResponse(match func(request []byte) bool) {
 // DropCommits lets the next n commits succeed, and closes their connections instead of responding. If text is not
 // empty, only connections that send it are affected.
 func (p *Proxy) DropCommits(n int, text string) {
-	p.locked(func() { p.commitsToDrop, p.commitText = n, text })
+	p.locked(func() {
+		p.commitsToDrop = n
+		p.commitText = text
+	})
 }

@@ -41,7 +41,8 @@ func (s *system) failedAttempts(ctx context.Context) (attempts, error) {
 func (all attempts) of(id uuid.UUID, c call) (found attempt, ok bool) {
 	for _, a := range all[id] {
 		if a.Number == int16(c.attempt) && !a.Ended.Before(c.time()) && (!ok || a.Ended.Before(found.Ended)) {
-			found, ok = a, true
+			found = a
+			ok = true
 		}
 	}
 	return found, ok

@@ -75,7 +75,8 @@ func inScenario(i int, r request, random *rand.Rand) request {
 	item := false
 	switch scenarioOf(i) {
 	case movedReminder:
-		r.Group, r.Replace = groupOf(i), true
+		r.Group = groupOf(i)
+		r.Replace = true
 		if inSecondWave(i) {
 			r.DelaySeconds = 86400
 		}
@@ -98,12 +99,14 @@ func inScenario(i int, r request, random *rand.Rand) request {
 		return r
 	}
 	text := "hello"
-	if r.Sensitive = r.DelaySeconds == 0 && oneIn(2); r.Sensitive {
+	r.Sensitive = r.DelaySeconds == 0 && oneIn(2)
+	if r.Sensitive {
 		text = secretMark
 	}
 	r.Payload = textPayload(i, text)
 	if oneIn(50) {
-		r.Channel, r.Payload = notifyq.ChannelEmail, textPayload(i, text+strings.Repeat(".", largeText))
+		r.Channel = notifyq.ChannelEmail
+		r.Payload = textPayload(i, text+strings.Repeat(".", largeText))
 	}
 	if scenarioOf(i) == loginCodes || oneIn(3) {
 		// A different number makes the provider treat the fallback independently of its primary.
@@ -147,7 +150,8 @@ func bookingPlan(seed uint64, over time.Duration) []fault {
 	n := max(len(cycle), int(over/interval))
 	for i := range n {
 		f := cycle[i%len(cycle)]
-		f.At, f.Who = time.Duration((float64(i+1)+random.Float64())/float64(n+1)*float64(over)), i
+		f.At = time.Duration((float64(i+1) + random.Float64()) / float64(n+1) * float64(over))
+		f.Who = i
 		plan = append(plan, f)
 	}
 	return plan

@@ -80,7 +80,8 @@ func (s *system) runScenarios(ctx context.Context) {
 }
 
 func (c bookingCallers) runScenario(ctx context.Context, n int) {
-	first, second := n*scenarioSize, n*scenarioSize+waveSize
+	first := n * scenarioSize
+	second := n*scenarioSize + waveSize
 	began := time.Now()
 	c.wave(ctx, first)
 	jitter := time.Duration(rand.New(rand.NewPCG(c.seed, uint64(n))).Int64N(int64(2 * pollInterval)))

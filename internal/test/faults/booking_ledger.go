@@ -178,7 +178,8 @@ func (l bookingLedger) checkDigests(ctx context.Context) error {
 		return nil
 	})
 	for i, w := range l.callers.wishes {
-		e, found := l.jobs[w.id], digestsOf[w.id]
+		e := l.jobs[w.id]
+		found := digestsOf[w.id]
 		cancelled := !w.cancelled.IsZero() || (e.Status == statusCancelled && e.Reason != notifyq.ReasonDigested)
 		switch {
 		case l.callers.at(i).Digest == nil:

@@ -79,7 +79,10 @@ func newCallers(seed uint64, jobs int, over time.Duration, base func() string) *
 }
 
 // hurry shortens the timeout of every call.
-func (c *callers) hurry() { c.patience, c.http.Timeout = hastyTimeout, hastyTimeout }
+func (c *callers) hurry() {
+	c.patience = hastyTimeout
+	c.http.Timeout = hastyTimeout
+}
 
 // work sends all requests and returns when each has received a response or been abandoned.
 func (c *callers) work(ctx context.Context) {
@@ -159,7 +162,8 @@ func (c *callers) schedule(ctx context.Context) {
 			}
 			continue
 		}
-		indices, bodies := make([]int, 0, batchSize), make([]string, 0, batchSize)
+		indices := make([]int, 0, batchSize)
+		bodies := make([]string, 0, batchSize)
 		for i := first; i < end; i++ {
 			indices, bodies = append(indices, i), append(bodies, c.at(i).body())
 		}
@@ -197,7 +201,8 @@ func (c *callers) askFor(ctx context.Context, random *rand.Rand, path string, in
 // askLibrary is like askFor, but uses the library instead of HTTP.
 func (c *callers) askLibrary(ctx context.Context, random *rand.Rand, i int) {
 	c.note([]int{i}, func(w *wish) { w.sent = true })
-	n, impatient := c.at(i).notification(), random.IntN(6) == 0
+	n := c.at(i).notification()
+	impatient := random.IntN(6) == 0
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, c.patience)
 		told, err := c.library(call, n)
@@ -382,7 +387,8 @@ func (c *callers) again(ctx context.Context) bool {
 // redrive redrives dead-lettered jobs or, on every third call, failed ones.
 func (c *callers) redrive(ctx context.Context) {
 	status := "DEAD_LETTERED"
-	if c.redrives++; c.redrives%3 == 0 {
+	c.redrives++
+	if c.redrives%3 == 0 {
 		status = "FAILED"
 	}
 	code, answer, err := c.ask(ctx, http.MethodPost, "/notifications/retry", fmt.Sprintf(`{"status":%q,"limit":50}`, status))

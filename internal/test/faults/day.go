@@ -133,7 +133,8 @@ func (c *calendar) treat(now time.Time, wish, draw uint64) treatment {
 
 func (c *calendar) allows(now time.Time) bool {
 	if second := now.Unix(); second != c.second {
-		c.second, c.taken = second, 0
+		c.second = second
+		c.taken = 0
 	}
 	c.taken++
 	return c.taken <= allowance

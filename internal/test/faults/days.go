@@ -35,9 +35,11 @@ func daysHelp() string {
 func commandCalm(ctx context.Context, c config, flags *flag.FlagSet, days []day, poisoned int, onlyPlan bool) error {
 	given := map[string]bool{}
 	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
-	jobs, over := dayJobs, dayFor
+	jobs := dayJobs
+	over := dayFor
 	if poisoned != 0 {
-		jobs, over = poisonJobs, poisonFor
+		jobs = poisonJobs
+		over = poisonFor
 	}
 	if !given["jobs"] {
 		c.Jobs = jobs
@@ -45,7 +47,8 @@ func commandCalm(ctx context.Context, c config, flags *flag.FlagSet, days []day,
 	if !given["for"] {
 		c.For = over
 	}
-	c.Calm, c.Faults = true, 0
+	c.Calm = true
+	c.Faults = 0
 	switch {
 	case given["faults"], given["failovers"]:
 		return errors.New("-day and -poisoned cannot be combined with -faults or -failovers")
@@ -71,7 +74,8 @@ func commandCalm(ctx context.Context, c config, flags *flag.FlagSet, days []day,
 
 // withBinaries builds the binaries once for all the runs in do.
 func (c *config) withBinaries(ctx context.Context, do func() error) (err error) {
-	if c.Binaries, err = os.MkdirTemp("", "notifyq-faults-"); err != nil {
+	c.Binaries, err = os.MkdirTemp("", "notifyq-faults-")
+	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(c.Binaries) }()
@@ -86,7 +90,8 @@ func runDays(ctx context.Context, c config, days []day) error {
 	var told []string
 	broken := false
 	for i, d := range days {
-		c.Day, c.Takes = d, usualAnswer
+		c.Day = d
+		c.Takes = usualAnswer
 		c.Faults = len(c.plan())
 		fmt.Fprintf(c.Out, "incident %d of %d, %s: %s\n", i+1, len(days), d, d.meaning())
 		r, err := run(ctx, c)

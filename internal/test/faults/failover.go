@@ -34,7 +34,8 @@ func (s *system) inflictOnPair(ctx context.Context, f fault) error {
 
 // losePrimary disables the primary, so that no server can commit.
 func (s *system) losePrimary(ctx context.Context, f fault) error {
-	old, next := s.server.db, s.server.standby
+	old := s.server.db
+	next := s.server.standby
 	switch f.Kind {
 	case primaryKilled:
 		return old.Crash()

@@ -114,7 +114,8 @@ func newGateway(ctx context.Context, seed uint64) (*gateway, error) {
 		subjects: map[uuid.UUID]subject{},
 	}
 	var err error
-	if g.door, err = newDoor(ctx, g); err != nil {
+	g.door, err = newDoor(ctx, g)
+	if err != nil {
 		return nil, err
 	}
 	g.url = "http://" + g.door.address

@@ -134,7 +134,8 @@ func (h *history) last(who string) (from, to time.Time) {
 	defer h.mu.Unlock()
 	for _, d := range h.past {
 		if d.who == who {
-			from, to = d.from, d.to
+			from = d.from
+			to = d.to
 		}
 	}
 	return from, to
@@ -164,7 +165,8 @@ func (h *history) barred(who string, from, until time.Time) (by string) {
 		return death
 	}
 	if died, ok := h.died(who, from, until); ok {
-		until, by = died, death
+		until = died
+		by = death
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -208,7 +208,8 @@ func (s *system) checkJob(r *report, e entry) {
 		events++
 	}
 	if e.Reason == notifyq.ReasonReported && e.Unlike == 1 { // it had already failed when the report came
-		e.Events, e.Unlike = e.Events-1, 0
+		e.Events = e.Events - 1
+		e.Unlike = 0
 	}
 	if e.Events != events || e.Unlike != 0 {
 		r.violate("events", "job %s (status %d, %d redrives) has %d events, including %d duplicates",

@@ -55,7 +55,8 @@ func (t traffic) treatment() treatment {
 
 // mix gives request i its role.
 func (q requests) mix(i int, r request) request {
-	r.Channel, r.Priority = notifyq.ChannelEmail, "NORMAL"
+	r.Channel = notifyq.ChannelEmail
+	r.Priority = "NORMAL"
 	switch trafficOf(i) {
 	case failingTenant:
 		r.tenant = "unverified"
@@ -65,7 +66,8 @@ func (q requests) mix(i int, r request) request {
 		r.Recipient = fmt.Sprintf("r%d@hanging.test", i)
 	case loginCode:
 		if i >= q.campaign {
-			r.Priority, r.ExpiresAt = "HIGH", time.Now().Add(5*time.Minute).UTC()
+			r.Priority = "HIGH"
+			r.ExpiresAt = time.Now().Add(5 * time.Minute).UTC()
 		}
 	}
 	if i < q.campaign {
@@ -102,7 +104,8 @@ func (c *callers) scheduleRange(ctx context.Context, first, end int) {
 	var bodies []string
 	for i := first; i < end; i++ {
 		if r := c.at(i); r.tenant == "" {
-			indices, bodies = append(indices, i), append(bodies, r.body())
+			indices = append(indices, i)
+			bodies = append(bodies, r.body())
 		} else {
 			c.askLibrary(ctx, random, i)
 		}

@@ -61,7 +61,8 @@ func (t *temper) take(m mood) (leave func()) {
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if t.current[m]--; t.current[m] == 0 {
+		t.current[m]--
+		if t.current[m] == 0 {
 			delete(t.current, m)
 		}
 	}

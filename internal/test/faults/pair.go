@@ -22,7 +22,8 @@ import (
 func (s *server) addStandby(ctx context.Context) (err error) {
 	s.standbys++
 	name := fmt.Sprintf("standby_%d", s.standbys)
-	if s.standby, err = s.db.Standby(ctx, name); err != nil {
+	s.standby, err = s.db.Standby(ctx, name)
+	if err != nil {
 		return err
 	}
 	for _, sql := range []string{`alter system set synchronous_standby_names to ` + name, `select pg_reload_conf()`} {
@@ -106,7 +107,8 @@ var errSplit = errors.New("the former primary accepted a commit")
 // mistrust starts a write on the former primary, which no longer has a standby. gone stops that server, and
 // returns errSplit if the write succeeded.
 func (s *server) mistrust(ctx context.Context) (gone func() error) {
-	former, answered := s.former, make(chan error, 1)
+	former := s.former
+	answered := make(chan error, 1)
 	go func() { answered <- write(context.WithoutCancel(ctx), former) }()
 	return func() error {
 		err := former.Stop()

@@ -53,7 +53,8 @@ func runPoisoned(ctx context.Context, c config, poisoned int) error {
 		}
 		rates = append(rates, r.Rate)
 	}
-	with, without := rates[1], (rates[0].PerSecond+rates[2].PerSecond)/2
+	with := rates[1]
+	without := (rates[0].PerSecond + rates[2].PerSecond) / 2
 	fmt.Fprintf(c.Out, "healthy jobs per second: %.0f with %d poisoned jobs, %.0f and %.0f without: %.1f %%\n",
 		with.PerSecond, with.Poisoned, rates[0].PerSecond, rates[2].PerSecond, 100*with.PerSecond/without)
 	fmt.Fprintf(c.Out, "poisoned jobs took %d calls in total and at most %.0f s each\n", with.Calls, with.Longest.Seconds())
@@ -97,6 +98,7 @@ func (s *system) accountForPoison(r *report, jobs map[uuid.UUID]entry) {
 		}
 	}
 	slices.SortFunc(accepted, time.Time.Compare)
-	first, last := len(accepted)/20, len(accepted)*9/10
+	first := len(accepted) / 20
+	last := len(accepted) * 9 / 10
 	r.Rate.PerSecond = float64(last-first) / accepted[last].Sub(accepted[first]).Seconds()
 }

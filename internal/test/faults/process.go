@@ -215,7 +215,8 @@ func (p *process) end() int {
 // judge records an unexpected exit code or stderr output. 0 is a clean drain, 1 a drain that ran out of time or had no database,
 // and -1 a kill. A panic exits with 2 and writes to stderr, as a data race does.
 func (p *process) judge(l *life) {
-	code, text := l.cmd.ProcessState.ExitCode(), l.stderr.String()
+	code := l.cmd.ProcessState.ExitCode()
+	text := l.stderr.String()
 	if code > 1 || (code != 1 && text != "") || strings.Contains(text, "DATA RACE") {
 		p.problems = append(p.problems, fmt.Sprintf("%s exited with %v: %s", p.name, l.cmd.ProcessState, text))
 	}

@@ -40,7 +40,8 @@ func (s *system) accountForRecoveries(r *report, jobs map[uuid.UUID]entry, attem
 		if slices.Contains(pairKinds(), back.what) {
 			within = takeover
 		}
-		if within += lateness; back.to.Add(within).Before(s.callers.ended) {
+		within += lateness
+		if back.to.Add(within).Before(s.callers.ended) {
 			s.checkResumption(r, starts, back.to, within)
 		}
 	}

@@ -173,7 +173,8 @@ func hotRecipient(at time.Duration, rate, draw float64) string {
 	n := int(hotShare * rate / (allowed * (coolest + hottest) / 2))
 	for k := range n {
 		load := coolest + (hottest-coolest)*float64(k)/float64(max(1, n-1))
-		if draw -= load * allowed / rate; draw < 0 {
+		draw -= load * allowed / rate
+		if draw < 0 {
 			return fmt.Sprintf("%s%d-%d@example.test", hotPrefix, at/spell, k)
 		}
 	}

@@ -40,7 +40,8 @@ type primaryProvider struct {
 func newPrimaryProvider(ctx context.Context, g *gateway) (p *primaryProvider, err error) {
 	p = &primaryProvider{gateway: g}
 	p.status.Store(http.StatusOK)
-	if p.door, err = newDoor(ctx, p); err != nil {
+	p.door, err = newDoor(ctx, p)
+	if err != nil {
 		return nil, err
 	}
 	return p, nil
@@ -72,7 +73,8 @@ func (s *system) routeSettings(process string) []string {
 // failPrimary runs the three phases. One worker is killed just before them, with calls that the primary has accepted.
 // Another is killed in each phase, and its replacement must detect the failure again.
 func (s *system) failPrimary(ctx context.Context, f fault) error {
-	p, phase := s.primary, f.For/3
+	p := s.primary
+	phase := f.For / 3
 	kill := func(who int) error { return s.inflict(ctx, fault{Kind: workerKilled, Who: who}) }
 	err := kill(0)
 	runPhase := func(who int) {
@@ -97,7 +99,8 @@ func (s *system) failPrimary(ctx context.Context, f fault) error {
 // accountForRoute checks and describes how long HIGH jobs took to reach the secondary while the primary refused them.
 func (s *system) accountForRoute(r *report, jobs map[uuid.UUID]entry, attempts attempts) string {
 	var waits []time.Duration
-	atPrimary, interrupted := map[ending]int{}, 0
+	atPrimary := map[ending]int{}
+	interrupted := 0
 	for id, calls := range s.gateway.calls {
 		for _, c := range calls {
 			if c.primary {

@@ -97,7 +97,8 @@ func newSystem(cfg config) *system { return &system{cfg: cfg, inflicted: map[kin
 
 // run performs a run and returns its report. An error means that the harness failed.
 func run(ctx context.Context, cfg config) (_ *report, err error) {
-	s, r := newSystem(cfg), &report{}
+	s := newSystem(cfg)
+	r := &report{}
 	defer func() { s.leave(ctx.Err() == nil && (err != nil || len(r.Violations) > 0)) }()
 	if err := s.assemble(ctx); err != nil {
 		return nil, err
@@ -147,7 +148,8 @@ func (s *system) binaries() string { return filepath.Join(s.folder, "bin") }
 func (s *system) say(format string, args ...any) { fmt.Fprintf(s.cfg.Out, format+"\n", args...) }
 
 func (s *system) assemble(ctx context.Context) (err error) {
-	if s.folder, err = os.MkdirTemp("", "notifyq-faults-"); err != nil {
+	s.folder, err = os.MkdirTemp("", "notifyq-faults-")
+	if err != nil {
 		return err
 	}
 	if err = errors.Join(os.Mkdir(s.logs(), 0o700), os.Mkdir(s.binaries(), 0o700), s.writeTemplates()); err != nil {
@@ -162,18 +164,22 @@ func (s *system) assemble(ctx context.Context) (err error) {
 	watching, unwatch := context.WithCancel(context.WithoutCancel(ctx))
 	s.unwatch = unwatch
 	go s.history.pulse(watching)
-	if s.server, err = startServer(ctx); err != nil {
+	s.server, err = startServer(ctx)
+	if err != nil {
 		return err
 	}
-	if s.gateway, err = newGateway(ctx, s.cfg.Seed); err != nil {
+	s.gateway, err = newGateway(ctx, s.cfg.Seed)
+	if err != nil {
 		return err
 	}
 	if s.cfg.Day == failingOver {
-		if s.primary, err = newPrimaryProvider(ctx, s.gateway); err != nil {
+		s.primary, err = newPrimaryProvider(ctx, s.gateway)
+		if err != nil {
 			return err
 		}
 	}
-	if s.receiver, err = newReceiver(ctx, s.cfg.Seed, s.gateway.wish); err != nil {
+	s.receiver, err = newReceiver(ctx, s.cfg.Seed, s.gateway.wish)
+	if err != nil {
 		return err
 	}
 	if err = s.migrate(ctx); err != nil {
@@ -184,7 +190,8 @@ func (s *system) assemble(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if s.api, err = s.newProcess(ctx, "api", "notifyq-api"); err != nil {
+	s.api, err = s.newProcess(ctx, "api", "notifyq-api")
+	if err != nil {
 		return err
 	}
 	if err = s.api.start(ctx); err != nil {
@@ -232,10 +239,12 @@ func (s *system) addCallers(ctx context.Context) error {
 
 // soften turns off the random failures, so that only the provider incident remains.
 func (s *system) soften() {
-	s.callers.plain, s.callers.routed = true, s.primary != nil
+	s.callers.plain = true
+	s.callers.routed = s.primary != nil
 	s.gateway.takes = s.cfg.Takes
 	if s.cfg.Day == mixed {
-		s.callers.campaign, s.gateway.takes = (s.cfg.Jobs+1)/2, mixedLatency
+		s.callers.campaign = (s.cfg.Jobs + 1) / 2
+		s.gateway.takes = mixedLatency
 	}
 	if s.cfg.Day == booking {
 		s.addScenarios(s.cfg.Jobs)

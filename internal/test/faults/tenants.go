@@ -35,10 +35,12 @@ func encryptionKey() string { return base64.StdEncoding.EncodeToString(make([]by
 
 // ofTenant gives request i a tenant.
 func ofTenant(i int, r request) request {
-	r.tenant, r.Category = tenants()[i%len(tenants())], tenantCategory
+	r.tenant = tenants()[i%len(tenants())]
+	r.Category = tenantCategory
 	r.Recipient = fmt.Sprintf("r%d@example.test", i)
 	if i%25 == 0 {
-		r.Channel, r.Recipient = notifyq.ChannelEmail, suppressedRecipient
+		r.Channel = notifyq.ChannelEmail
+		r.Recipient = suppressedRecipient
 	}
 	return r
 }

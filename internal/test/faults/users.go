@@ -92,7 +92,8 @@ func (s *system) sendNotices(ctx context.Context) {
 		pause(ctx, time.Until(began.Add(s.cfg.For*time.Duration(n)/time.Duration(notices))))
 		all.Go(func() {
 			var to, changes []string
-			first, end := n*usersPerNotice, (n+1)*usersPerNotice
+			first := n * usersPerNotice
+			end := (n + 1) * usersPerNotice
 			for i := first; i < end; i++ {
 				to = append(to, `"`+userID(i)+`"`)
 				if i%2 == 0 {
@@ -146,7 +147,8 @@ func (l userLedger) check(ctx context.Context) error {
 }
 
 func (l userLedger) checkMail(i int, e entry, text string) {
-	m, calls := l.members[i], l.gateway.calls[e.ID]
+	m := l.members[i]
+	calls := l.gateway.calls[e.ID]
 	payload := fmt.Appendf(nil, `{"subject":"For %s","text":%q}`, userID(i), text)
 	if len(calls) > 0 && l.gateway.subjects[e.ID].content != contentOf(firstAddress(i), string(notifyq.ChannelEmail), payload) {
 		l.violate("content", "job %s of user %s reached the provider with another address or text", e.ID, userID(i))

@@ -25,7 +25,8 @@ func Split(s string) iter.Seq[string] {
 				if !yield(s[start:i]) {
 					return
 				}
-				start, complete = i+1, false
+				start = i + 1
+				complete = false
 			}
 		}
 		if strings.TrimSpace(s[start:]) != "" {

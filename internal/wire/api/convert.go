@@ -16,7 +16,8 @@ import (
 // that only the source has are left out. A missing or incompatible source field panics on every call, so that any test
 // of the body finds it.
 func convert[Body, Source any](source *Source) (body Body) {
-	to, from := reflect.ValueOf(&body).Elem(), reflect.ValueOf(source).Elem()
+	to := reflect.ValueOf(&body).Elem()
+	from := reflect.ValueOf(source).Elem()
 	for _, f := range matchingFields(to.Type(), from.Type()) {
 		assign(to.Field(f.to), from.Field(f.from))
 	}

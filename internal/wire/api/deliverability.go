@@ -26,7 +26,8 @@ func (c *DeliverabilityCounts) Add(other *DeliverabilityCounts) {
 	c.HardBounced += other.HardBounced
 	c.Complained += other.Complained
 	sent := float64(max(c.Sent, 1))
-	c.BounceRate, c.ComplaintRate = float64(c.HardBounced)/sent, float64(c.Complained)/sent
+	c.BounceRate = float64(c.HardBounced) / sent
+	c.ComplaintRate = float64(c.Complained) / sent
 }
 
 // Deliverability holds the counts of one range of jobs.

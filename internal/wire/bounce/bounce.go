@@ -123,8 +123,10 @@ var misused = []string{"5.4.1", "5.5.1", "5.5.4", "5.7.1"}
 // file states that the bounce is hard, it is enough that nothing indicates another cause. Vendors use that term for blocks
 // too, and wrongly suppressing an address does more harm than a second bounce.
 func (f Failure) Hard(statedHard bool) bool {
-	p, text := compiled(), f.text()
-	code, words := f.Code(), p.name.ReplaceAllString(text, "")
+	p := compiled()
+	text := f.text()
+	code := f.Code()
+	words := p.name.ReplaceAllString(text, "")
 	switch {
 	case strings.HasPrefix(f.Status, "4"):
 		return false

@@ -8,7 +8,8 @@ func Inline(payload Parsed) *Packed {
 		References: payload.References,
 	}
 	for _, text := range payload.texts {
-		packed.Texts, packed.Bytes = append(packed.Texts, string(text)), packed.Bytes+len(text)
+		packed.Texts = append(packed.Texts, string(text))
+		packed.Bytes = packed.Bytes + len(text)
 	}
 	return packed
 }

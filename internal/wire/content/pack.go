@@ -55,7 +55,8 @@ func (p *Packed) addText(tenant string, text []byte) {
 }
 
 func (p *Packed) addContent(hash string) {
-	p.Contents, p.Texts = append(p.Contents, hash), append(p.Texts, "")
+	p.Contents = append(p.Contents, hash)
+	p.Texts = append(p.Texts, "")
 }
 
 // longString returns the first run of at least minBytes that an unescaped quote ends, or an empty range.

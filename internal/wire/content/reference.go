@@ -33,7 +33,8 @@ func findReference(payload []byte) int {
 		}
 		before, quoted := bytes.CutSuffix(payload[:from+i], []byte(`"`))
 		from += i + len(name)
-		before, after := bytes.TrimRight(before, whitespace), bytes.TrimLeft(payload[from:], whitespace)
+		before = bytes.TrimRight(before, whitespace)
+		after := bytes.TrimLeft(payload[from:], whitespace)
 		last := len(before) - 1
 		if quoted && last >= 0 && (before[last] == '{' || before[last] == ',') && bytes.HasPrefix(after, []byte(":")) {
 			return last
@@ -80,7 +81,8 @@ func Parse(payload []byte) (Parsed, error) {
 		if len(p.References) > maxReferences {
 			return Parsed{}, errTooMany
 		}
-		text, payload = append(text, '"'), payload[at+size:]
+		text = append(text, '"')
+		payload = payload[at+size:]
 	}
 	p.texts = append(p.texts, append(text, payload...))
 	return p, nil

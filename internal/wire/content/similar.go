@@ -62,7 +62,8 @@ func (p *Packer) split(tenant string, text []byte) [][]byte {
 		}
 		endsRun := i+1 == len(chunks) || !best.chunks[chunks[i+1].hash]
 		if endsRun && end-run >= minBytes && len(pieces) < maxContents {
-			pieces, start = append(pieces, text[start:run], text[run:end]), end
+			pieces = append(pieces, text[start:run], text[run:end])
+			start = end
 		}
 	}
 	return append(pieces, text[start:])
@@ -84,7 +85,8 @@ func (p *Packer) closest(tenant string, chunks []chunk) (best *sample, shared in
 			}
 		}
 		if n > shared {
-			best, shared = s, n
+			best = s
+			shared = n
 		}
 	}
 	return best, shared
@@ -119,7 +121,8 @@ func chunksOf(text []byte) []chunk {
 	start := 0
 	for i, b := range text {
 		if (window*multiplier)>>59 == 0 && i-start >= minChunk && utf8.RuneStart(b) {
-			chunks, start = append(chunks, chunk{maphash.Bytes(seed, text[start:i]), i - start}), i
+			chunks = append(chunks, chunk{maphash.Bytes(seed, text[start:i]), i - start})
+			start = i
 		}
 		window = window<<8 | uint64(b)
 	}

@@ -210,7 +210,8 @@ func CutUser(payload []byte) (common, user []byte) {
 	rest, closed := bytes.CutSuffix(payload, []byte("}}"))
 	from := max(len(rest)-maxBytes, 0)
 	if i := bytes.LastIndex(rest[from:], []byte(member+"{")); closed && i >= 0 {
-		if user = rest[from+i+len(member):]; strictjson.Check(user, strictjson.Limits{}) == nil {
+		user = rest[from+i+len(member):]
+		if strictjson.Check(user, strictjson.Limits{}) == nil {
 			return payload[:from+i], user
 		}
 	}

@@ -111,9 +111,11 @@ func (g Guard) brokenHostRule(host string) string {
 
 // isNumber reports whether a host with this last label is an IP address according to the URL standard.
 func isNumber(label string) bool {
-	digits, base := label, 10
+	digits := label
+	base := 10
 	if rest, ok := strings.CutPrefix(label, "0x"); ok {
-		digits, base = rest, 16
+		digits = rest
+		base = 16
 	}
 	if digits == "" {
 		return true

@@ -128,7 +128,8 @@ type History struct {
 // each contact, because a replay cannot undo a removal.
 func (h *History) Sort() {
 	slices.SortFunc(h.Events, func(a, b Event) int {
-		x, y := a.Subject(), b.Subject()
+		x := a.Subject()
+		y := b.Subject()
 		return cmp.Or(bytes.Compare(x[:], y[:]), a.At.Compare(b.At), bytes.Compare(a.ID[:], b.ID[:]))
 	})
 	h.Events = slices.CompactFunc(h.Events, func(a, b Event) bool { return a.ID == b.ID && a.ID != uuid.Nil })
@@ -263,7 +264,8 @@ func (h *History) addEvents(record []byte, depth int) (err error) {
 	case json.Unmarshal(record, &quoted) == nil:
 		parts = append(parts, []byte(quoted))
 	case start != nil:
-		if record = record[start[0]:]; bytes.HasPrefix(record, []byte(`{""`)) {
+		record = record[start[0]:]
+		if bytes.HasPrefix(record, []byte(`{""`)) {
 			record = bytes.ReplaceAll(record, []byte(`""`), []byte(`"`))
 		}
 		var value json.RawMessage
@@ -315,7 +317,8 @@ func (h *History) addEvent(body []byte) error {
 		if e.Reason == "bounce" || e.Reason == "invalid" { // their removal has no event
 			return nil
 		}
-		complete, e.Removed = e.Channel != "" && e.Reason != "" && e.SuppressionID != uuid.Nil, e.Type == SuppressionRemoved
+		complete = e.Channel != "" && e.Reason != "" && e.SuppressionID != uuid.Nil
+		e.Removed = e.Type == SuppressionRemoved
 	case SuppressionChanged:
 		complete = e.Channel != "" && e.Reason != "" && len(e.AddressHashes) == 1
 	case PreferenceChanged:

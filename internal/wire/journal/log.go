@@ -73,7 +73,8 @@ func (h *logReader) addRow(text []byte) (rest []byte, err error) {
 	if !closed {
 		return nil, errors.New("must close every quoted cell")
 	}
-	row, found := text[:len(text)-len(rest)], h.statusOfRow(cells)
+	row := text[:len(text)-len(rest)]
+	found := h.statusOfRow(cells)
 	if deliveryKey.Match(row) {
 		h.hasRows = true
 	} else if !h.hasRows || found.verdict == unclear { // a title can look like a header, and files can be concatenated
@@ -94,7 +95,8 @@ func (h *logReader) readHeader(line []byte) {
 			names[i] = fieldName(name)
 		}
 		if len(names) > most && slices.ContainsFunc(names, func(name string) bool { return rankOf(name) != notStatus }) {
-			h.header, h.delimiter = names, delimiter
+			h.header = names
+			h.delimiter = delimiter
 			h.hasRows = false
 			most = len(names)
 		}
@@ -111,7 +113,8 @@ func (h *logReader) statusOfRow(cells []string) status {
 	}
 	found := statusOf(fields)
 	if len(cells) > len(h.header) { // an unquoted delimiter has shifted the cells
-		found.verdict, found.text = unclear, "a row with more cells than the header"
+		found.verdict = unclear
+		found.text = "a row with more cells than the header"
 	}
 	return found
 }
@@ -124,23 +127,29 @@ func cutRow(text []byte, delimiters string) (cells []string, rest []byte, closed
 	for i, c := range text {
 		switch {
 		case quoted && c == '"':
-			quoted, wasQuoted = false, true
+			quoted = false
+			wasQuoted = true
 		case quoted:
-			cell, multiline = append(cell, c), multiline || c == '\n'
+			cell = append(cell, c)
+			multiline = multiline || c == '\n'
 		case c == '\n':
 			return append(cells, string(cell)), text[i+1:], true
 		case strings.IndexByte(delimiters, c) >= 0:
 			cells = append(cells, string(cell))
 			cell = cell[:0]
-			wasQuoted, multiline = false, false
+			wasQuoted = false
+			multiline = false
 		case c == '"' && wasQuoted: // a doubled quote
-			cell, quoted = append(cell, c), true
+			cell = append(cell, c)
+			quoted = true
 		case c == '"' && len(bytes.TrimSpace(cell)) == 0:
-			cell, quoted = cell[:0], true
+			cell = cell[:0]
+			quoted = true
 		case multiline && c != ' ': // the supposed closing quote opens a cell of a later row
 			return cells, nil, false
 		default:
-			cell, wasQuoted = append(cell, c), false
+			cell = append(cell, c)
+			wasQuoted = false
 		}
 	}
 	return append(cells, string(cell)), nil, !quoted
@@ -223,7 +232,8 @@ func (h *logReader) add(record []byte, found status) error {
 		h.Ignored++
 		return nil
 	}
-	if r.status = found; r.status.verdict > unclear {
+	r.status = found
+	if r.status.verdict > unclear {
 		h.proven[r.status.ambiguous] = true
 	} else {
 		r.guess = guessFrom(record)
@@ -234,7 +244,8 @@ func (h *logReader) add(record []byte, found status) error {
 
 // finish decides about each key. One record of a message that went out is enough, and otherwise the latest record counts.
 func (h *logReader) finish() {
-	latest, sent := map[uuid.UUID]*logRecord{}, map[uuid.UUID]bool{}
+	latest := map[uuid.UUID]*logRecord{}
+	sent := map[uuid.UUID]bool{}
 	for i := range h.records {
 		r := &h.records[i]
 		if s := &r.status; s.verdict == absent || s.ambiguous != "" && !h.proven[s.ambiguous] {
@@ -248,7 +259,8 @@ func (h *logReader) finish() {
 		}
 	}
 	for id, r := range latest {
-		if sent[id] = sent[id] || r.status.verdict == accepted; !sent[id] && r.status.verdict == unclear {
+		sent[id] = sent[id] || r.status.verdict == accepted
+		if !sent[id] && r.status.verdict == unclear {
 			if h.Unclear == nil {
 				h.Unclear = map[uuid.UUID]string{}
 			}
@@ -259,7 +271,8 @@ func (h *logReader) finish() {
 		used := false
 		for _, e := range r.keys {
 			if sent[e.JobID] && r.status.verdict >= accepted {
-				h.Events, used = append(h.Events, e), true
+				h.Events = append(h.Events, e)
+				used = true
 			}
 			used = used || r.status.verdict == unclear && h.Unclear[e.JobID] != ""
 		}
@@ -272,7 +285,8 @@ func (h *logReader) finish() {
 // follows reports whether r is newer than a record that was read before it. Exports often start with the newest record. Within one
 // second, a failure therefore counts as later than an acceptance, because a retry takes longer.
 func (r *logRecord) follows(before *logRecord) bool {
-	at, other := r.keys[0].At, before.keys[0].At
+	at := r.keys[0].At
+	other := before.keys[0].At
 	if !at.IsZero() && at.Equal(other) {
 		return before.status.verdict != notSent
 	}

@@ -215,7 +215,8 @@ var statusPair = regexp.MustCompile(`"[^"]*"|(?:^|\s)(\w*status)=("[^"]*"|[^\s,;
 // statusOfLine reads a line that belongs to no table. It may have a pair such as status=sent, or contain a JSON object.
 func statusOfLine(line []byte) status {
 	if start := bytes.Index(line, []byte(`{"`)); start >= 0 {
-		if line = line[start:]; bytes.HasPrefix(line, []byte(`{""`)) {
+		line = line[start:]
+		if bytes.HasPrefix(line, []byte(`{""`)) {
 			line = bytes.ReplaceAll(line, []byte(`""`), []byte(`"`))
 		}
 		if deliveryKey.Match(line) && len(recordsIn(line, 0)) == 0 {

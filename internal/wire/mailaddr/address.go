@@ -29,7 +29,8 @@ func ASCIIDomain(domain string) (string, error) {
 			}
 		}
 		var ok bool
-		if ascii, ok = ToASCII(idna.Lookup, domain); !ok {
+		ascii, ok = ToASCII(idna.Lookup, domain)
+		if !ok {
 			return "", mailsyntax.ErrDomain
 		}
 	}

@@ -27,7 +27,8 @@ func Mailbox(text string) (name, address string) {
 // Sender is like [Mailbox], but the name may mention an address in quotes or parentheses. A recipient's may not, because SQL
 // must find the same address.
 func Sender(text string) (name, address string) {
-	if name, address = Mailbox(text); address != text {
+	name, address = Mailbox(text)
+	if address != text {
 		return name, address
 	}
 	parsed, err := mail.ParseAddress(text)

@@ -19,7 +19,8 @@ func Split(text string) (name, addr string) {
 	if open < 0 {
 		return "", text
 	}
-	name, addr = strings.TrimFunc(rest[:open], isBlank), strings.Trim(rest[open+1:], " ")
+	name = strings.TrimFunc(rest[:open], isBlank)
+	addr = strings.Trim(rest[open+1:], " ")
 	if !hasAddress(addr) || strings.Contains(addr, ">") {
 		return "", text
 	}

@@ -73,9 +73,11 @@ func IsLink(s string) bool {
 // tags and spans that stay open. s and ellipsis must be written in that markup. A larger n never gives a shorter result.
 func Cut(s string, n int, m Markup, ellipsis string) string {
 	const lookahead = 300 // runes in which a link becomes recognizable
-	head, runes := s, 0
+	head := s
+	runes := 0
 	for i := range s {
-		if runes++; runes-lookahead > max(n, 0) {
+		runes++
+		if runes-lookahead > max(n, 0) {
 			head = s[:i]
 			break
 		}
@@ -107,7 +109,8 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 		case len(open) > depth: // the span would be empty
 		case strings.Contains(s[i-1:i]+closers, "___"): // Telegram would close underline before italics
 		default:
-			kept, keptClosers = s[:i], closers
+			kept = s[:i]
+			keptClosers = closers
 		}
 	}
 	return kept + keptClosers + ellipsis
@@ -121,7 +124,8 @@ func Excerpt(s string, n int, m Markup, ellipsis string) string {
 		return short
 	}
 	for range maxLinks {
-		if s = afterLink(s, m); s == "" {
+		s = afterLink(s, m)
+		if s == "" {
 			break
 		}
 		if rest := Cut(s, n-utf8.RuneCountInString(ellipsis), m, ellipsis); hasWord(rest) {
@@ -142,7 +146,8 @@ func afterLink(s string, m Markup) string {
 	if len(found) == 0 {
 		return ""
 	}
-	start, end := found[0][0], found[0][1]
+	start := found[0][0]
+	end := found[0][1]
 	if end > len(head)-utf8.UTFMax && len(head) < len(s) {
 		end = len(s) - len(strings.TrimLeftFunc(s[end:], func(r rune) bool { return !unicode.IsSpace(r) }))
 	}
@@ -176,7 +181,8 @@ func nextToken(head, s string, m Markup, open *[]string) (token string) {
 		*open = slices.Insert(*open, 0, "</"+name+">")
 	case m != Markdown || strings.ContainsAny(token[:1], `\![`):
 	case inner != "" && inner != "_" && strings.HasPrefix(token, inner):
-		*open, token = (*open)[1:], inner
+		*open = (*open)[1:]
+		token = inner
 	case slices.Contains(*open, token):
 		*open = (*open)[slices.Index(*open, token)+1:]
 	case strings.Contains(s[len(token):], token): // otherwise it is text, like ~ in the older version

@@ -177,7 +177,8 @@ func (e *excesses) push(shared, p object) {
 	limit := 0
 	measure := func(vendor string, n, most int) {
 		if n+jobID > most {
-			counted, limit = append(counted, p[vendor]), most
+			counted = append(counted, p[vendor])
+			limit = most
 		}
 	}
 	measure("fcm", FCMSize(shared)+FCMSize(p["fcm"]), FCMBytes)
@@ -272,7 +273,8 @@ var slackLimits = map[string]int{
 func (e *excesses) slack(path, key string, value any) {
 	switch value := value.(type) {
 	case string:
-		limit, length := slackLimits[key], utf8.RuneCountInString(value)
+		limit := slackLimits[key]
+		length := utf8.RuneCountInString(value)
 		if key == "button.value" && length > limit { // the app would not understand a shortened one
 			e.add(path, "must be at most %d characters", limit)
 		} else if limit > 0 {
@@ -382,7 +384,8 @@ func strip(s string, markup *regexp.Regexp, urls bool) string {
 	var out []byte
 	done := 0
 	for _, at := range markup.FindAllStringSubmatchIndex(s, -1) {
-		out, done = markup.ExpandString(append(out, s[done:at[0]]...), "$text", s, at), at[1]
+		out = markup.ExpandString(append(out, s[done:at[0]]...), "$text", s, at)
+		done = at[1]
 		out = append(out, markup.ReplaceAllString(string(markup.ExpandString(nil, "$label", s, at)), "$text$label")...)
 		if url := markup.ExpandString(nil, "$url", s, at); urls && len(url) > 0 {
 			out = fmt.Appendf(out, " (%s)", url)
@@ -407,7 +410,8 @@ func Segments(text string) int {
 	part := 67
 	gsm := IsGSM(text)
 	if gsm {
-		single, part = 160, 153
+		single = 160
+		part = 153
 	}
 	total := 0
 	parts := 0
@@ -418,9 +422,11 @@ func Segments(text string) int {
 			width = 2
 		}
 		if width > free {
-			parts, free = parts+1, part
+			parts = parts + 1
+			free = part
 		}
-		total, free = total+width, free-width
+		total = total + width
+		free = free - width
 	}
 	if total <= single {
 		return min(parts, 1)

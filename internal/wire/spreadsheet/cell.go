@@ -29,10 +29,12 @@ func needsEscape(text string) bool {
 
 // Unescape reverses Escape. It trims other cells, and unwraps ="text", which some exporters use to protect numbers.
 func Unescape(cell string) string {
-	parts, escaped := strings.Split(cell, ";"), false
+	parts := strings.Split(cell, ";")
+	escaped := false
 	for i, part := range parts {
 		if rest, ok := strings.CutPrefix(part, "'"); ok && needsEscape(rest) {
-			parts[i], escaped = rest, true
+			parts[i] = rest
+			escaped = true
 		}
 	}
 	if escaped {

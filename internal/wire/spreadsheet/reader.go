@@ -44,7 +44,8 @@ func NewReader(r io.Reader, delimiter byte) *Reader {
 // Read returns the next row that is not blank, or io.EOF.
 func (r *Reader) Read() ([]string, error) {
 	for {
-		r.Line, r.size = r.lines+1, 0
+		r.Line = r.lines + 1
+		r.size = 0
 		var row []string
 		var err error
 		for more := true; more; {
@@ -79,19 +80,23 @@ func (r *Reader) cell() (text []byte, more bool, err error) {
 		case err != nil:
 			return text, false, err
 		case quoted && c == '"':
-			quoted, closed = false, true
+			quoted = false
+			closed = true
 		case quoted:
 			text = append(text, c)
 		case c == r.delimiter, c == '\n':
 			return text, c != '\n', nil
 		case c == '"' && closed: // a doubled quote
-			text, quoted = append(text, c), true
+			text = append(text, c)
+			quoted = true
 		case c == '"' && len(bytes.TrimSpace(text)) == 0:
-			text, quoted = nil, true
+			text = nil
+			quoted = true
 		case r.lines > line && c != ' ': // the supposed closing quote opens a cell of a later row
 			return nil, false, r.unclosed()
 		default:
-			text, closed = bytes.TrimPrefix(append(text, c), []byte(BOM)), false
+			text = bytes.TrimPrefix(append(text, c), []byte(BOM))
+			closed = false
 		}
 	}
 }
@@ -104,11 +109,13 @@ func (r *Reader) next() (byte, error) {
 	if r.afterCR && c == '\n' {
 		c, err = r.in.ReadByte()
 	}
-	if r.afterCR = c == '\r'; r.afterCR || c == '\n' {
+	r.afterCR = c == '\r'
+	if r.afterCR || c == '\n' {
 		c = '\n'
 		r.lines++
 	}
-	if r.size++; r.size > maxRowBytes {
+	r.size++
+	if r.size > maxRowBytes {
 		return 0, &SyntaxError{r.Line, "must be at most 64 KiB and close every quoted cell"}
 	}
 	return c, err

@@ -75,7 +75,8 @@ func Unquote(quoted []byte) []byte {
 // Quote returns the same JSON string as encoding/json without HTML escaping, but reads eight bytes at a time. It writes each
 // invalid byte as \ufffd, which encoding/json leaves unescaped from Go 1.27 on.
 func Quote(s string) []byte {
-	out, copied := append(make([]byte, 0, len(s)+len(s)/16+8), '"'), 0
+	out := append(make([]byte, 0, len(s)+len(s)/16+8), '"')
+	copied := 0
 	for i := 0; i < len(s); {
 		for i+8 < len(s) && specialBytes(binary.LittleEndian.Uint64([]byte(s[i:i+8]))) == 0 {
 			i += 8
@@ -83,7 +84,8 @@ func Quote(s string) []byte {
 		for end := min(i+8, len(s)); i < end; {
 			r, size := utf8.DecodeRuneInString(s[i:])
 			if r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029' || r == utf8.RuneError && size == 1 {
-				out, copied = append(out, s[copied:i]...), i+size
+				out = append(out, s[copied:i]...)
+				copied = i + size
 				if k := strings.IndexByte("\"\\\b\f\n\r\t", s[i]); k >= 0 {
 					out = append(out, '\\', `"\bfnrt`[k])
 				} else {

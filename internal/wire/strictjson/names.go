@@ -26,7 +26,8 @@ func isName(raw, name []byte) bool {
 		if raw[0] == '"' {
 			return len(name) == 0
 		}
-		next, size := raw[:1], 1
+		next := raw[:1]
+		size := 1
 		if raw[0] == '\\' {
 			var r rune
 			r, size = unescape(raw)
@@ -41,7 +42,8 @@ func isName(raw, name []byte) bool {
 // add reports whether name, the unescaped content at b[at], is new.
 func (s *nameSet) add(b []byte, at uint32, name []byte) bool {
 	hash := uint32(maphash.Bytes(nameSeed, name))
-	if s.count++; s.count <= fewNames {
+	s.count++
+	if s.count <= fewNames {
 		for _, known := range s.few[:s.count-1] {
 			if known.hash == hash && isName(b[known.at:], name) {
 				return false

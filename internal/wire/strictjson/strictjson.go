@@ -143,10 +143,12 @@ func (c *checker) value() error {
 		} else if len(open) >= c.maxDepth {
 			err = c.tooDeep()
 		} else if end := b + '}' - '{'; c.begin(end) { // the brackets are as far apart as the braces
-			open, more = append(open, container{end: end}), true
+			open = append(open, container{end: end})
+			more = true
 		}
 		for err == nil && !more && len(open) > 0 {
-			if more, err = c.next(open[len(open)-1].end); !more {
+			more, err = c.next(open[len(open)-1].end)
+			if !more {
 				open = open[:len(open)-1]
 			}
 		}
@@ -261,7 +263,8 @@ func (c *checker) number() error {
 	var fraction []byte
 	if c.peek() == '.' {
 		c.pos++
-		if fraction = c.digits(); len(fraction) == 0 {
+		fraction = c.digits()
+		if len(fraction) == 0 {
 			return c.fail(RuleSyntax, c.pos)
 		}
 	}
@@ -365,17 +368,20 @@ func (c *checker) text() (escaped bool, err error) {
 // skipPlain advances over the ASCII text of a string, eight bytes at a time, and reports whether it passed an escape. It
 // leaves rare escapes and the end of the input to its caller.
 func (c *checker) skipPlain() (escaped bool) {
-	b, i := c.b, c.pos
+	b := c.b
+	i := c.pos
 	for i+10 <= len(b) {
 		special := specialBytes(binary.LittleEndian.Uint64(b[i:]))
 		if special == 0 {
 			i += 8
 			continue
 		}
-		if i += bits.TrailingZeros64(special) / 8; b[i] != '\\' || (b[i+1] != '"' && b[i+1] != 'n') {
+		i += bits.TrailingZeros64(special) / 8
+		if b[i] != '\\' || (b[i+1] != '"' && b[i+1] != 'n') {
 			break
 		}
-		i, escaped = i+2, true
+		i = i + 2
+		escaped = true
 	}
 	c.pos = i
 	return escaped

@@ -88,7 +88,8 @@ func (c *Cache[T]) refresh(ctx context.Context) (none T, _ error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.current, c.expiry = &value, expiry
+	c.current = &value
+	c.expiry = expiry
 	return value, nil
 }
 

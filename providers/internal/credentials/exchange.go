@@ -49,7 +49,8 @@ func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 	response, err := transport.RoundTrip(req)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.status, e.err = 0, err
+	e.status = 0
+	e.err = err
 	if err == nil {
 		e.status = response.StatusCode
 	}

@@ -37,18 +37,22 @@ type Parser func(json.RawMessage) (message.Email, error)
 
 // Prepare validates a delivery. Its errors are permanent and contain no personal data.
 func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err error) {
-	m.Key, m.Legacy = d.Key.String(), d.Legacy
-	if m.To, err = parseRecipient(d.Recipient); err != nil {
+	m.Key = d.Key.String()
+	m.Legacy = d.Legacy
+	m.To, err = parseRecipient(d.Recipient)
+	if err != nil {
 		return Message{}, errors.New("recipient " + err.Error())
 	}
 	if d.Legacy {
 		d.Payload = without(d.Payload, ignoredInLegacy)
 	}
-	if m.Email, err = parse(d.Payload); err != nil {
+	m.Email, err = parse(d.Payload)
+	if err != nil {
 		return Message{}, err
 	}
 	configured := message.Address{Name: sender.From.Name, Email: sender.From.Address}
-	if m.From, m.Warning, err = sender.Allowed.With(d.Tenant, d.Senders).Choose(d.Tenant, m.From, configured); err != nil {
+	m.From, m.Warning, err = sender.Allowed.With(d.Tenant, d.Senders).Choose(d.Tenant, m.From, configured)
+	if err != nil {
 		return Message{}, payload.Wrap(err)
 	}
 	if d.UnsubscribeURL != "" {

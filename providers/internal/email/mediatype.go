@@ -107,7 +107,8 @@ func NeedsUTF8Charset(content []byte) bool {
 func (m *Message) MatchTypesToNames() {
 	for i, a := range m.Attachments {
 		base, params, _ := mime.ParseMediaType(a.Type)
-		if a.Type = typeOfName(a.Name); m.Legacy || a.Type == "" || a.Type == base {
+		a.Type = typeOfName(a.Name)
+		if m.Legacy || a.Type == "" || a.Type == base {
 			continue
 		}
 		if charset := params["charset"]; charset != "" && strings.HasPrefix(a.Type, "text/") {

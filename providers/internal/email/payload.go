@@ -78,7 +78,8 @@ func edited(object []byte, edit func(name string, value []byte) []byte) []byte {
 	}
 	kept := []byte{'{'}
 	for name, value := range strictjson.Members(object) {
-		if value = edit(name, value); value != nil {
+		value = edit(name, value)
+		if value != nil {
 			quoted, _ := json.Marshal(name)
 			kept = append(append(kept, quoted...), ':')
 			kept = append(append(kept, value...), ',')

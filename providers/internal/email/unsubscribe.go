@@ -13,7 +13,8 @@ const maxUnsubscribeBytes = 870
 // addUnsubscribe adds the headers of RFC 8058, which allows only one web address. A web address in the payload's own header
 // therefore takes precedence, and a mailto address is kept as an alternative.
 func (m *Message) addUnsubscribe(link string) {
-	own, value := m.Headers["List-Unsubscribe"], "<"+link+">"
+	own := m.Headers["List-Unsubscribe"]
+	value := "<" + link + ">"
 	if strings.Contains(strings.ToLower(own), "<http") {
 		return
 	}

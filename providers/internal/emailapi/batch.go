@@ -110,7 +110,8 @@ func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
 func (c *Client) finishBatch(ctx context.Context, entries []entry, reply vendorapi.Reply) {
 	for i, item := range c.vendor.Batches.Split(reply.Body, len(entries)) {
 		e := entries[i]
-		reply.Status, reply.Body = item.Status, item.Body
+		reply.Status = item.Status
+		reply.Body = item.Body
 		if item.Status == 0 {
 			e.result.Err = notifyq.Ambiguous(errors.New(c.api.Name + ": the batch response has no result for this email"))
 		} else {

@@ -33,7 +33,8 @@ func (f *Files) add(content, encoded []byte) []byte {
 	if f.placeholder == nil {
 		f.placeholder = []byte(rand.Text())
 	}
-	f.contents, f.encoded = append(f.contents, content), append(f.encoded, encoded)
+	f.contents = append(f.contents, content)
+	f.encoded = append(f.encoded, encoded)
 	return f.placeholder
 }
 

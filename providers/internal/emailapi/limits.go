@@ -47,12 +47,14 @@ func (l Limits) Parse(raw json.RawMessage) (message.Email, error) {
 			return e, payload.Invalid([]string{"cc", "bcc", "replyTo"}[i], l.asciiRule())
 		}
 	}
-	size, field := len(e.Text)+len(e.HTML), ""
+	size := len(e.Text) + len(e.HTML)
+	field := ""
 	for i, a := range e.Attachments {
 		if slices.Contains(l.Blocked, strings.ToLower(strings.TrimPrefix(path.Ext(a.Name), "."))) {
 			return e, InvalidAttachment(i, "name", "has a file extension that "+l.Vendor+" blocks")
 		}
-		size, field = size+base64.StdEncoding.EncodedLen(len(a.Content)), "attachments"
+		size = size + base64.StdEncoding.EncodedLen(len(a.Content))
+		field = "attachments"
 	}
 	if l.MaxMB > 0 && size > l.MaxMB<<20 {
 		return e, payload.Invalid(field, fmt.Sprintf("must fit in %s's limit of %d MB per email, after base64 encoding", l.Vendor, l.MaxMB))

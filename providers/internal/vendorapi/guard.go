@@ -80,7 +80,8 @@ func roundTripTo(address netip.Addr, t *http.Transport, req *http.Request) (*htt
 		}
 	}
 	t.TLSClientConfig = httpclient.TLS(t.TLSClientConfig)
-	t.TLSClientConfig.ServerName, t.DisableKeepAlives = req.URL.Hostname(), true
+	t.TLSClientConfig.ServerName = req.URL.Hostname()
+	t.DisableKeepAlives = true
 	req = req.Clone(req.Context())
 	req.URL.Host = net.JoinHostPort(address.String(), cmp.Or(req.URL.Port(), "443"))
 	return t.RoundTrip(req)

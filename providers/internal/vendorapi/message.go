@@ -88,7 +88,8 @@ func redact(message string, d notifyq.Delivery, secrets []string) string {
 		return ""
 	}
 	words = words[:min(len(words), maxMessageWords)]
-	personal, lower := inNumbers(words), make([]string, len(words))
+	personal := inNumbers(words)
+	lower := make([]string, len(words))
 	for i, word := range words {
 		lower[i] = strings.ToLower(word)
 		personal[i] = personal[i] || looksPersonal(word) || containsAny(lower[i], secrets)
@@ -141,7 +142,8 @@ func digits(text string) (n int) {
 func inNumbers(words []string) []bool {
 	marks := make([]bool, len(words))
 	for begin := 0; begin < len(words); begin++ {
-		end, all := begin, 0
+		end := begin
+		all := 0
 		for ; end < len(words) && digits(words[end]) > 0 && !strings.ContainsFunc(words[end], unicode.IsLetter); end++ {
 			all += digits(words[end])
 		}

@@ -34,7 +34,8 @@ func (t *throttledRecipients) add(recipient string, now time.Time) (many bool) {
 	defer t.mu.Unlock()
 	t.recent = slices.DeleteFunc(t.recent, func(r throttledRecipient) bool { return r.hash == hash || now.Sub(r.at) > throttledWindow })
 	t.recent = append(t.recent, throttledRecipient{hash, now})
-	if many = len(t.recent) == manyRecipients; many {
+	many = len(t.recent) == manyRecipients
+	if many {
 		t.recent = slices.Delete(t.recent, 0, 1)
 	}
 	return many

@@ -138,7 +138,8 @@ func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 // failure classifies a request that got no response. It drops the transport's error, which may quote the URL or data
 // from the server.
 func (a *API) failure(ctx context.Context, begun bool, err error) error {
-	cause, host := httpclient.Reason(ctx, err), cmp.Or(a.HostScope, notifyq.ScopeProvider)
+	cause := httpclient.Reason(ctx, err)
+	host := cmp.Or(a.HostScope, notifyq.ScopeProvider)
 	switch {
 	case errors.Is(err, httpclient.ErrAddress): // only a recipient's address is guarded
 		return notifyq.Permanent(fmt.Errorf("%s: no connection: %w", a.Name, httpclient.ErrAddress))

@@ -79,7 +79,8 @@ func body(m email.Message) part {
 	if invitation, ok := m.Invitation(); ok {
 		// Outlook looks for the calendar among the top-level alternatives. Other clients use the attached copy.
 		last := len(texts) - 1
-		texts[last], inline = multipart("related", texts[last], inline), nil
+		texts[last] = multipart("related", texts[last], inline)
+		inline = nil
 		texts = append(texts, binary(invitation.Type, invitation, &m))
 	}
 	return multipart("mixed", multipart("related", multipart("alternative", texts[0], texts[1:]), inline), files)
@@ -135,7 +136,8 @@ func appendQuotedPrintable(b []byte, s string) []byte {
 			s = s[1:]
 			room = width
 		case room < len("=00"):
-			b, room = append(b, "=\r\n"...), width
+			b = append(b, "=\r\n"...)
+			room = width
 		default:
 			b = append(b, '=', hex[c>>4], hex[c&15])
 			s = s[1:]
