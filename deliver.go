@@ -558,7 +558,7 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		w.warnOfDefaultTimeout(ctx, j)
 	}
 	if !w.cfg.AutoSuppress {
-		if SuppressionOf(err) != "" || err == nil && receipt.Bounced != "" {
+		if SuppressionOf(err) != "" || (err == nil && receipt.Bounced != "") {
 			w.warnOnce(j, "A provider refused an address permanently, and later jobs will try it again. "+
 				"Set AUTO_SUPPRESS=true, or WorkerConfig.AutoSuppress, to suppress such addresses.")
 		}
@@ -623,7 +623,7 @@ func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reaso
 		e.Source = store.SourceNational
 	}
 	e.MayBeOptOut = e.Undeliverable() && r.OptOut != ""
-	isMailbox := reason == SuppressionBounce && strings.Contains(refused, "@") || store.Covers(string(ChannelEmail), j.Channel)
+	isMailbox := (reason == SuppressionBounce && strings.Contains(refused, "@")) || store.Covers(string(ChannelEmail), j.Channel)
 	if core.Of(&w.cfg).KeepsRefusedMailboxes && isMailbox && e.Undeliverable() && !e.MayBeOptOut {
 		return
 	}

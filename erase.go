@@ -181,8 +181,11 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 		addresses = append(addresses, c.suppressionAddresses(text)...)
 	}
 	found, err := c.store.UsersOfAddresses(ctx, c.pool, addresses, tenant, most+1)
-	if err != nil || len(found) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(found) == 0 {
+		return nil
 	}
 	var hidden string
 	for i, u := range found {
@@ -418,8 +421,11 @@ func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) err
 			return err
 		}
 		before := total.Erased
-		if err := c.eraseFinished(ctx, e, total); err != nil || total.Erased == before {
+		if err := c.eraseFinished(ctx, e, total); err != nil {
 			return err
+		}
+		if total.Erased == before {
+			return nil
 		}
 	}
 }
@@ -427,8 +433,11 @@ func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) err
 func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total *Erased) error {
 	for after := uuid.Nil; ; {
 		found, err := c.store.Withdrawable(ctx, c.pool, e, after, eraseBatch)
-		if err != nil || len(found) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(found) == 0 {
+			return nil
 		}
 		var n int
 		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
@@ -454,8 +463,11 @@ func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Era
 			n, last, err = c.store.EraseFinished(ctx, q, e, after, limit)
 			return err
 		})
-		if err != nil || n == 0 {
+		if err != nil {
 			return err
+		}
+		if n == 0 {
+			return nil
 		}
 		total.Erased = total.Erased + n
 		after = last
@@ -496,7 +508,7 @@ func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (
 		},
 		done: func(Purge) { c.log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
 	})
-	if err == nil && started.Jobs == 0 || errors.Is(err, ErrNotFound) { // an earlier mistake may have stored rows for a misspelled tenant
+	if (err == nil && started.Jobs == 0) || errors.Is(err, ErrNotFound) { // an earlier mistake may have stored rows for a misspelled tenant
 		c.warn(ctx, "purge tenant", c.target(tenant, ""))
 	}
 	return started, err
@@ -507,7 +519,7 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 	if err != nil || usable > 0 {
 		return p, cmp.Or(err, invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke"))
 	}
-	if data, err := c.store.TenantData(ctx, q, tenant); err != nil || data[tenant] == 0 && !hadKeys {
+	if data, err := c.store.TenantData(ctx, q, tenant); err != nil || (data[tenant] == 0 && !hadKeys) {
 		return p, cmp.Or(err, ErrNotFound)
 	}
 	limits, err := c.store.LockTenantLimits(ctx, q, tenant)
@@ -515,8 +527,11 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 		return p, err
 	}
 	p, err = c.store.Purge(ctx, q, tenant)
-	if err != nil || p.Running() {
+	if err != nil {
 		return p, err
+	}
+	if p.Running() {
+		return p, nil
 	}
 	return c.store.StartPurge(ctx, q, limits, store.By(op))
 }

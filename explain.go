@@ -287,7 +287,7 @@ type lastLogged struct{ withdrawn, refused, future, unsearched atomic.Pointer[ti
 // warnSparingly always passes text to a collector, but logs it at most once a minute.
 func (c *Client) warnSparingly(ctx context.Context, action string, loggedAt *atomic.Pointer[time.Time], text string) {
 	last := loggedAt.Load()
-	if core.WarningsOf(ctx) != nil || (last == nil || time.Since(*last) > time.Minute) && loggedAt.CompareAndSwap(last, new(time.Now())) {
+	if core.WarningsOf(ctx) != nil || ((last == nil || time.Since(*last) > time.Minute) && loggedAt.CompareAndSwap(last, new(time.Now()))) {
 		core.Warn(ctx, c.log, action, text)
 	}
 }

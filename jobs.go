@@ -156,8 +156,11 @@ func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) 
 	var rows []store.Attempt
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id)
-		if err != nil || len(jobs) == 0 {
+		if err != nil {
 			return false, err
+		}
+		if len(jobs) == 0 {
+			return false, nil
 		}
 		rows, err = c.store.Attempts(ctx, from.Pool, id)
 		return true, err

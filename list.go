@@ -174,8 +174,11 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	if f.User != "" || p.NoTenant {
 		f.Tenant = cmp.Or(f.Tenant, new(""))
 	}
-	if err != nil || p.Recipient == "" {
+	if err != nil {
 		return f, err
+	}
+	if p.Recipient == "" {
+		return f, nil
 	}
 	key := c.recipientKey(p.Channel, p.Recipient)
 	f.RecipientKey = &key // part of the cursor checksum
@@ -362,8 +365,11 @@ func (c *Client) findByIDOrKey(ctx context.Context, server *pgxpool.Pool, tenant
 	}
 	local, _, _ := strings.Cut(strings.TrimPrefix(text, "<"), "@") // an SMTP Message-ID starts with the job ID
 	id, notID := uuid.Parse(local)
-	if err != nil || notID != nil {
+	if err != nil {
 		return jobs, err
+	}
+	if notID != nil {
+		return jobs, nil
 	}
 	byID, err := c.store.Jobs(ctx, server, tenant, id)
 	return append(jobs, byID...), err

@@ -515,8 +515,11 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 	}
 	limit := cmp.Or(p.Limit, math.MaxInt)
 	total, err := c.redriveMissed(ctx, missed, limit, every, p.Operation)
-	if err != nil || total == limit || since.IsZero() { // at the limit, the next call still needs since
+	if err != nil {
 		return total, err
+	}
+	if total == limit || since.IsZero() { // at the limit, the next call still needs since
+		return total, nil
 	}
 	return total, databaseError("enable", c.store.ClearMissedSince(ctx, c.pool, p.Name, since))
 }
@@ -529,8 +532,11 @@ func (c *Client) redriveMissed(ctx context.Context, f store.ParkedFilter, limit 
 	for total < limit {
 		done, last, err := c.redriveEvents(ctx, f, min(limit-total, maxRedrive), every, op)
 		total += done.Retried
-		if err != nil || done.Retried == 0 {
+		if err != nil {
 			return total, err
+		}
+		if done.Retried == 0 {
+			return total, nil
 		}
 		f.After = last
 	}

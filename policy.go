@@ -410,7 +410,7 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 	for _, i := range items {
 		j := &results[i].Job
 		d := after[category.Key(j.Tenant, j.Category)]
-		if j.ExpiresAt.After(j.NextAttemptAt) || j.ExpiresAt.IsZero() && (d == 0 || d > j.Digest.Window) {
+		if j.ExpiresAt.After(j.NextAttemptAt) || (j.ExpiresAt.IsZero() && (d == 0 || d > j.Digest.Window)) {
 			continue
 		}
 		j.Warning = text
@@ -655,7 +655,7 @@ func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notifica
 	for i := range ns {
 		n := &ns[i]
 		tenant := cmp.Or(c.tenantName(), ns[i].Tenant)
-		named := tenant != "" && (sender.MayName(n.Payload) || n.Fallback != nil && sender.MayName(n.Fallback.Payload))
+		named := tenant != "" && (sender.MayName(n.Payload) || (n.Fallback != nil && sender.MayName(n.Fallback.Payload)))
 		if named && checkText("Tenant", tenant, MaxTenantBytes) == nil {
 			tenants = append(tenants, tenant)
 		}

@@ -90,7 +90,7 @@ func (c *Client) letters(found recipientKeys, channels []Channel, recipient stri
 	add := func(text string) {
 		text = address.Letters(text)
 		if !slices.ContainsFunc(all, func(there string) bool {
-			return there == text || c.ownKeys && strings.EqualFold(there, text) // the search covers both cases
+			return there == text || (c.ownKeys && strings.EqualFold(there, text)) // the search covers both cases
 		}) {
 			all = append(all, text)
 		}
@@ -313,8 +313,11 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 	}
 	addresses, err := s.c.store.AddressForms(ctx, s.server, s.tenant, letters, dropped, true, steps)
 	forms = append(forms, addresses...)
-	if err != nil || steps > 0 {
+	if err != nil {
 		return forms, err
+	}
+	if steps > 0 {
+		return forms, nil
 	}
 	copies, err := s.c.store.EventForms(ctx, s.server, letters, dropped)
 	return append(forms, copies...), err

@@ -129,8 +129,11 @@ func (c *Client) redriveSome(ctx context.Context, bulk *store.Bulk, after uuid.U
 			return err
 		})
 	}
-	if err != nil || len(found) == 0 {
+	if err != nil {
 		return retried, uuid.Nil, err
+	}
+	if len(found) == 0 {
+		return retried, uuid.Nil, nil
 	}
 	err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 		last = found[limit-1]

@@ -334,7 +334,7 @@ func (r *replay) jobs(ctx context.Context) error {
 		}
 	}
 	for id, e := range failures {
-		if _, sent := calls.at[id]; !sent && (e.Reason == ReasonAmbiguous || e.Reason == "" && e.Outcome != store.RequestFailed) {
+		if _, sent := calls.at[id]; !sent && (e.Reason == ReasonAmbiguous || (e.Reason == "" && e.Outcome != store.RequestFailed)) {
 			calls.at[id] = e.At
 			calls.unknown[id] = e.Reason != ""
 		} else {
@@ -352,8 +352,11 @@ func (r *replay) jobs(ctx context.Context) error {
 			calls.items[e.DecidedBy] = append(calls.items[e.DecidedBy], e.JobID)
 		}
 	}
-	if err := r.cancel(ctx, reasons); err != nil || len(calls.at) == 0 { // first, so that no cancelled item is taken for part of a digest
+	if err := r.cancel(ctx, reasons); err != nil {
 		return err
+	}
+	if len(calls.at) == 0 { // first, so that no cancelled item is taken for part of a digest
+		return nil
 	}
 	return r.endCalls(ctx, calls)
 }
@@ -361,7 +364,7 @@ func (r *replay) jobs(ctx context.Context) error {
 // isCancellation includes a request that was cancelled after an attempt with an unknown outcome.
 func isCancellation(e *journal.Event) bool {
 	failures := []string{ReasonExpired, ReasonRefused, ReasonNotAllowed, ReasonExhausted, ReasonLeaseExpired, ReasonAmbiguous}
-	return e.Outcome == store.RequestCancelled || e.Outcome == store.RequestUnknown && !slices.Contains(failures, e.Reason)
+	return e.Outcome == store.RequestCancelled || (e.Outcome == store.RequestUnknown && !slices.Contains(failures, e.Reason))
 }
 
 func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
@@ -672,8 +675,11 @@ func (r *replay) suppress(ctx context.Context, q store.Querier, s store.Suppress
 func (r *replay) unsuppress(ctx context.Context, q store.Querier, s store.Suppression) (int, error) {
 	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: s.ID}, At: s.CreatedAt, Silent: true}
 	n, err := r.c.store.RemoveSuppressions(ctx, q, removal)
-	if err != nil || s.Provider != store.FromPreference || s.Address == "" || r.hasPreferences {
+	if err != nil {
 		return n, err
+	}
+	if s.Provider != store.FromPreference || s.Address == "" || r.hasPreferences {
+		return n, nil
 	}
 	chosen, err := r.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{s.Address}, Until: s.CreatedAt})
 	for _, o := range chosen {

@@ -103,8 +103,11 @@ func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 	var rows []store.Report
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id)
-		if err != nil || len(jobs) == 0 {
+		if err != nil {
 			return false, err
+		}
+		if len(jobs) == 0 {
+			return false, nil
 		}
 		rows, err = c.store.Reports(ctx, from.Pool, id)
 		return true, err
@@ -184,7 +187,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 			"A recipient left one of a vendor's lists, and is suppressed in all categories because the job has none. Give list mail a category.")
 	}
 	total = countRecorded(batch)
-	if total.Settled > 0 || c.cfg.ReportEvents && total.Stored > 0 {
+	if total.Settled > 0 || (c.cfg.ReportEvents && total.Stored > 0) {
 		c.relays.wake(ctx)
 	}
 	return total, nil
@@ -318,8 +321,11 @@ func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
 		err = cmp.Or(err, checkChannel("channels", channel))
 		counts = append(counts, store.ReportCounts{Channel: string(channel), Expected: true})
 	}
-	if err != nil || len(counts) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(counts) == 0 {
+		return nil
 	}
 	_, err = perform(ctx, c, ownTx, action[none]{
 		name: "expect reports",

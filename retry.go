@@ -122,7 +122,7 @@ func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration,
 // decide adds the bound on unanswered calls to the retry policy.
 func (cfg *WorkerConfig) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
 	d := cfg.Retry.decide(j, r, tried, random)
-	if !r.Unanswered || !limitedByTime(j) || cfg.providerOf(j).Deduplicates && !r.KeyMayChange {
+	if !r.Unanswered || !limitedByTime(j) || (cfg.providerOf(j).Deduplicates && !r.KeyMayChange) {
 		return d
 	}
 	left := cfg.MaxUnansweredCalls - j.Unanswered - 1

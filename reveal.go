@@ -106,7 +106,7 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 	} else if !sent {
 		r.note("This message is not recorded as sent. The job's attempts show whether a provider may have accepted it.")
 	}
-	templated := content.IsTemplate(r.Payload) || j.DigestSize > 0 && digest.HasTemplates(r.Payload)
+	templated := content.IsTemplate(r.Payload) || (j.DigestSize > 0 && digest.HasTemplates(r.Payload))
 	switch {
 	case state.Rendering != nil && !state.Rendering.HasOnlyOmissions():
 		templated = templated || state.Rendering.Version != ""
@@ -226,8 +226,11 @@ func (r *Revealed) withoutItems(omitted []uuid.UUID) ([]byte, error) {
 	}
 	items, err := digest.Items(r.Payload)
 	items = slices.DeleteFunc(items, func(item digest.Item) bool { return slices.Contains(omitted, item.ID) })
-	if err != nil || len(items) == 0 { // the application's hook may have cleared Delivery.Items
+	if err != nil {
 		return r.Payload, err
+	}
+	if len(items) == 0 { // the application's hook may have cleared Delivery.Items
+		return r.Payload, nil
 	}
 	r.note(fmt.Sprintf("The digest was sent with %d of its %d items. Read or retracted items were omitted.", len(items), r.Job.DigestSize))
 	return digest.Rewrite(string(r.Job.Channel), r.Job.Digest.Key, items)
@@ -278,7 +281,7 @@ func checksum(message []byte) uint16 { return uint16(crc32.ChecksumIEEE(message)
 // the hook was given.
 func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *content.Warnings) string {
 	version := notes.Version()
-	if j.Sensitive || !j.Templated && j.DigestSize == 0 && version == "" {
+	if j.Sensitive || (!j.Templated && j.DigestSize == 0 && version == "") {
 		return ""
 	}
 	r := store.Rendering{

@@ -154,7 +154,7 @@ const withdrawnWarning = "The idempotency key belongs to a job that was cancelle
 // wasWithdrawn reports whether j, which may be nil, was cancelled or replaced. An operator's reason can be any text.
 func wasWithdrawn(j *store.Job) bool {
 	handled := []string{ReasonDigested, ReasonFallbackStarted, ReasonSuppressed}
-	return j != nil && (j.Withdrawn != "" || j.Status == store.StatusCancelled && !slices.Contains(handled, j.Reason))
+	return j != nil && (j.Withdrawn != "" || (j.Status == store.StatusCancelled && !slices.Contains(handled, j.Reason)))
 }
 
 // warnOfRefusals counts the rejected items of a batch by their HTTP error codes, because the call itself succeeds.

@@ -97,8 +97,11 @@ func (cfg *WorkerConfig) resolveTargets(ctx context.Context, targets []*Target) 
 	if users == nil {
 		return cfg.Resolve(ctx, targets)
 	}
-	if err := users.Resolve(ctx, targets); err != nil || cfg.Resolve == nil {
+	if err := users.Resolve(ctx, targets); err != nil {
 		return err
+	}
+	if cfg.Resolve == nil {
+		return nil
 	}
 	return cfg.Resolve(users.Begin(ctx), targets)
 }

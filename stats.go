@@ -49,8 +49,11 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 		if err == nil {
 			rows.Lag, err = c.lagWithoutLimits(ctx, from.Pool, rows.Lag)
 		}
-		if err != nil || c.tenant != nil {
+		if err != nil {
 			return true, err
+		}
+		if c.tenant != nil {
+			return true, nil
 		}
 		if from.Standby { // only the primary has vacuum statistics
 			rows.DeadRows, rows.SnapshotAge = c.deadRows(ctx)
@@ -194,7 +197,7 @@ func (p *OutcomesParams) check(now time.Time) error {
 		return invalid("Step", "must be a whole number of minutes")
 	case !p.Since.IsZero() && !p.Until.IsZero() && !p.Since.Before(p.Until):
 		return invalid("Until", "must be after Since")
-	case span/p.Step > maxOutcomesSteps || span%p.Step != 0 && span/p.Step == maxOutcomesSteps:
+	case span/p.Step > maxOutcomesSteps || (span%p.Step != 0 && span/p.Step == maxOutcomesSteps):
 		return invalid("Step", fmt.Sprintf("must divide the time range into at most %d steps", maxOutcomesSteps))
 	}
 	return nil

@@ -294,8 +294,11 @@ func (ss Suppressions) addAll(
 			}
 		}
 	}
-	if err := flush(); err != nil || added == 0 {
+	if err := flush(); err != nil {
 		return 0, refused, err
+	}
+	if added == 0 {
+		return 0, refused, nil
 	}
 	return added, refused, ss.c.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), added)
 }
@@ -399,8 +402,11 @@ func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, er
 	}
 	err = cmp.Or(ss.c.broken, err, checkOptionalName("Channel", found.Channel), checkOptionalName("Category", f.Category), f.Reason.check(),
 		checkTime("Since", f.Since), checkTime("Until", f.Until))
-	if err != nil || f.Address == "" {
+	if err != nil {
 		return found, err
+	}
+	if f.Address == "" {
+		return found, nil
 	}
 	clean, _ := address.Clean(found.Channel, f.Address)
 	if err := checkRecipient("Address", f.Channel, clean); err != nil {
@@ -491,8 +497,11 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 			chosen, err := ss.c.store.RemoveUserOptOuts(ctx, q, removal)
 			optOuts += chosen
 			removed += chosen
-			if err != nil || removed == 0 {
+			if err != nil {
 				return 0, err
+			}
+			if removed == 0 {
+				return 0, nil
 			}
 			return removed, ss.c.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
 		},
@@ -620,7 +629,7 @@ func (ss Suppressions) optOut(ctx context.Context, token string) (store.Suppress
 		return store.Suppression{}, err
 	}
 	t, ok := optout.NewKey(secret).Open(token)
-	if !ok || secret == (store.Secret{}) || c.tenant != nil && *c.tenant != t.Tenant {
+	if !ok || secret == (store.Secret{}) || (c.tenant != nil && *c.tenant != t.Tenant) {
 		return store.Suppression{}, ErrNotFound
 	}
 	return store.Suppression{

@@ -107,7 +107,7 @@ type Quota struct {
 }
 
 func (q Quota) validReserve() bool {
-	return q.Reserve == 0 || q.Reserve > 0 && q.Reserve < store.Quota(q).Smallest()
+	return q.Reserve == 0 || (q.Reserve > 0 && q.Reserve < store.Quota(q).Smallest())
 }
 
 func (l *TenantLimits) check() error {

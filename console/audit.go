@@ -169,8 +169,11 @@ func (p *auditPage) load(req *request) error {
 			p.Entries = append(p.Entries, auditRow{found[i]})
 		}
 		p.Next = next
-		if err != nil || !p.Short() || time.Since(started) >= longScan {
+		if err != nil {
 			return err
+		}
+		if !p.Short() || time.Since(started) >= longScan {
+			return nil
 		}
 	}
 }

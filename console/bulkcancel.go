@@ -64,7 +64,7 @@ func (s *site) cancelMany(req *request) error {
 	f.Params.Error = form.Get("group")
 	f.Params.Cursor = form.Get("cursor")
 	f.Params.Until, err = time.Parse(time.RFC3339Nano, form.Get("counted"))
-	if err != nil || len(f.Errors) > 0 || f.Has("like") && f.Params.Error == "" {
+	if err != nil || len(f.Errors) > 0 || (f.Has("like") && f.Params.Error == "") {
 		return errNotCounted
 	}
 	page := cancelPage{filter: f, Done: true}

@@ -68,7 +68,7 @@ func (s *site) deliverability(req *request) error {
 func (p deliverabilityPage) Jobs(c notifyq.DeliverabilityCounts, state string) string {
 	group := cmp.Or(c.Group, p.Params.Group)
 	category := cmp.Or(c.Category, p.Params.Category)
-	if p.By == "group" && group == "" || p.By == "category" && category == "" {
+	if (p.By == "group" && group == "") || (p.By == "category" && category == "") {
 		return ""
 	}
 	return p.URL("activity", "deliveryState", state, "tenant", c.Tenant, "channel", string(c.Channel), "group", group, "category", category)

@@ -53,7 +53,7 @@ func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
 	query := req.r.URL.Query()
 	page := &groupPage{Name: query.Get("name"), Tenant: query.Get("tenant"), AllTenants: query.Get("all") == "true"}
 	if own := req.viewer.Tenant; own != nil {
-		if page.AllTenants || page.Tenant != "" && page.Tenant != *own {
+		if page.AllTenants || (page.Tenant != "" && page.Tenant != *own) {
 			return notifyq.Group{}, nil, errTenantScoped
 		}
 		page.Tenant = *own

@@ -49,7 +49,7 @@ type shownJSON struct{ Label, Text string }
 
 // Redrivable reports whether the job can be redriven. Explain has no advice for a job that was withdrawn or is not needed.
 func (p *jobPage) Redrivable() bool {
-	if p.Sensitive || p.FallbackFor == uuid.Nil && p.FallbackStarted || len(p.Causes) > 0 && p.Causes[0].Do == "" {
+	if p.Sensitive || (p.FallbackFor == uuid.Nil && p.FallbackStarted) || (len(p.Causes) > 0 && p.Causes[0].Do == "") {
 		return false
 	}
 	return hasFailed(p.Status) && p.ErasedAt.IsZero() && p.Reason != notifyq.ReasonExpired && (p.ExpiresAt.IsZero() || p.ExpiresAt.After(time.Now()))

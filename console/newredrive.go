@@ -67,7 +67,7 @@ func (f formData) redrive() notifyq.StartRedriveParams {
 
 // offerRedrive counts the matching jobs if the filters are valid.
 func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error {
-	if wrong := len(f.Errors); wrong > 1 || wrong == 1 && f.Errors["Reason"] == "" {
+	if wrong := len(f.Errors); wrong > 1 || (wrong == 1 && f.Errors["Reason"] == "") {
 		showNewRedrive(req, f, nil)
 		return nil
 	}

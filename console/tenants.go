@@ -69,7 +69,7 @@ func addQuotaUse(usage map[notifyq.Channel]channelUsage, t *notifyq.TenantSummar
 
 // AtMostLeft reports whether the daily or monthly quota has room for at most n more notifications.
 func (u channelUsage) AtMostLeft(n int64) bool {
-	return u.Daily > 0 && u.Daily-u.Day().Used <= n || u.Monthly > 0 && u.Monthly-u.Month().Used <= n
+	return (u.Daily > 0 && u.Daily-u.Day().Used <= n) || (u.Monthly > 0 && u.Monthly-u.Month().Used <= n)
 }
 
 func tenantQuery(name string) string { return "?name=" + url.QueryEscape(name) }

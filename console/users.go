@@ -56,7 +56,7 @@ func (req *request) visibleUser(tenant, id string) string {
 func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
 	d := req.directory()
 	own := req.usersTenant()
-	if d == nil || tenant != nil && own != nil && *tenant != *own {
+	if d == nil || (tenant != nil && own != nil && *tenant != *own) {
 		return nil, "", nil
 	}
 	tenant = cmp.Or(tenant, own)

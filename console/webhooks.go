@@ -141,8 +141,11 @@ func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 			return err
 		}
 		w.fields.Values = req.r.PostForm
-		if err := w.fields.recordWebhookError(serve(w)); err != nil || len(w.fields.Errors) == 0 {
+		if err := w.fields.recordWebhookError(serve(w)); err != nil {
 			return err
+		}
+		if len(w.fields.Errors) == 0 {
+			return nil
 		}
 		return showWebhook(w)
 	}

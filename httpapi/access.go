@@ -49,7 +49,7 @@ func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) e
 		return forbidden(codeMissingScope, "This request requires the "+string(scope)+" scope.")
 	case named == "*":
 		return invalidRequest("tenant", "must name one tenant")
-	case !id.AllTenants && (e.AllTenants || e.SharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available()):
+	case !id.AllTenants && (e.AllTenants || (e.SharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available())):
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
 	c.Client = a.cfg.Client
@@ -149,7 +149,7 @@ type Identity struct {
 }
 
 func (id *Identity) allows(scope Scope) bool {
-	return slices.Contains(id.Scopes, scope) || scope == ScopeReveal && slices.Contains(id.Scopes, ScopeOperate)
+	return slices.Contains(id.Scopes, scope) || (scope == ScopeReveal && slices.Contains(id.Scopes, ScopeOperate))
 }
 
 const maxActorBytes = 255

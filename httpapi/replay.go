@@ -85,7 +85,7 @@ func mayReplay(c *route.Call) error {
 		switch e := &h.Events[i]; {
 		case e.AboutUsers() && !c.ChangesUsers:
 			return forbidden(codeMissingScope, "Events about stored users require the users scope.")
-		case (e.Type == journal.TenantPurged || e.AboutUsers() && e.Tenant != "") && !c.ActsForTenants:
+		case (e.Type == journal.TenantPurged || (e.AboutUsers() && e.Tenant != "")) && !c.ActsForTenants:
 			return forbidden(codeMissingScope, "Purges, and events about a tenant's stored users, require the tenants scope.")
 		}
 	}

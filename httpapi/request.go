@@ -41,8 +41,11 @@ func readBody(w http.ResponseWriter, r *http.Request, e *route.Route, q *request
 	case len(body) == 0 && t.Optional && !typed(r):
 		return nil, nil
 	}
-	if err := checkType(r); err != nil || len(body) == 0 && t.Optional {
+	if err := checkType(r); err != nil {
 		return nil, err
+	}
+	if len(body) == 0 && t.Optional {
+		return nil, nil
 	}
 	return body, nil
 }
@@ -82,7 +85,7 @@ func checkType(r *http.Request) error {
 		return refused
 	}
 	for name, value := range params {
-		if name != "charset" || !strings.EqualFold(value, "utf-8") && !strings.EqualFold(value, "utf8") {
+		if name != "charset" || (!strings.EqualFold(value, "utf-8") && !strings.EqualFold(value, "utf8")) {
 			return refused
 		}
 	}

@@ -27,7 +27,7 @@ func (a *apiHandler) timeoutError(ctx context.Context, healthCheck bool, err err
 // waitError explains why a request got no connection slot. The actor's quota is not the cause if the database has served
 // no request in the meantime and does not respond.
 func (a *apiHandler) waitError(ctx context.Context, served int64, healthCheck bool, err error) error {
-	if errors.Is(ctx.Err(), context.Canceled) || a.served.Load() == served && (healthCheck || !a.databaseResponds(ctx)) {
+	if errors.Is(ctx.Err(), context.Canceled) || (a.served.Load() == served && (healthCheck || !a.databaseResponds(ctx))) {
 		return cmp.Or(ctx.Err(), err)
 	}
 	return err

@@ -98,8 +98,11 @@ func (e *Email) parseMember(name string, value []byte) (err error) {
 		e.Bcc, err = parseAddresses(name, value, maxCopies)
 	case "replyTo", "reply_to":
 		list, err := parseAddresses(name, value, maxReplyTo)
-		if err != nil || list == nil {
+		if err != nil {
 			return err
+		}
+		if list == nil {
+			return nil
 		}
 		if e.ReplyTo != nil && !slices.Equal(e.ReplyTo, list) {
 			return invalid("reply_to", "is an alias of replyTo; set only one")

@@ -57,7 +57,7 @@ type Collector struct {
 
 // New returns a collector. It does not query the database.
 func New(cfg Config) (*Collector, error) {
-	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || ok && client == nil {
+	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || (ok && client == nil) {
 		return nil, errors.New("metrics: Client is required")
 	}
 	c := &Collector{

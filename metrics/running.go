@@ -144,7 +144,7 @@ func (t *totals) addHealth(s *notifyq.WorkerStats) {
 
 // earliest returns the earlier of two times, ignoring zero values.
 func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a

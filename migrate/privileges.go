@@ -78,8 +78,11 @@ func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
 		  from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace and n.nspname = $1
 		 where p.proname in ('record_erasure', 'change_tenant_key') and pg_catalog.has_function_privilege('public', p.oid, 'execute')`
 	var exposed, owner bool
-	if err := conn.QueryRow(ctx, sql, opts.Schema).Scan(&exposed, &owner); err != nil || !exposed {
+	if err := conn.QueryRow(ctx, sql, opts.Schema).Scan(&exposed, &owner); err != nil {
 		return err
+	}
+	if !exposed {
+		return nil
 	}
 	if !owner {
 		opts.Logger.WarnContext(ctx, "every role may execute privileged functions", "schema", opts.Schema, "remedy", "run migrate up as the schema's owner")

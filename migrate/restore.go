@@ -52,8 +52,11 @@ func createdObjects(m *migrate.Migration) (names []string) {
 func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (version int, err error) {
 	rows, _ := conn.Query(ctx, objectsSQL(opts.Schema))
 	objects, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil || !slices.Contains(objects, "claim_marks") || !slices.Contains(objects, schema.VersionTable) {
+	if err != nil {
 		return 0, err
+	}
+	if !slices.Contains(objects, "claim_marks") || !slices.Contains(objects, schema.VersionTable) {
+		return 0, nil
 	}
 	all, err := migrations(ctx, opts.Schema)
 	if err != nil {

@@ -109,8 +109,11 @@ func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, 
 		return 0, err
 	}
 	version, err = installed(ctx, conn, opts.Schema)
-	if err != nil || version >= schema.Version {
+	if err != nil {
 		return version, err
+	}
+	if version >= schema.Version {
+		return version, nil
 	}
 	if err := checkOwnVersion(ctx, conn, opts.Schema, version); err != nil {
 		return 0, err
@@ -125,8 +128,11 @@ func checkOwnVersion(ctx context.Context, conn *pgx.Conn, schemaName string, ver
 		select exists (select from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 		                where n.nspname = $1 and c.relname = $2)`
 	var found bool
-	if err := conn.QueryRow(ctx, sql, schemaName, table).Scan(&found); err != nil || found || version == 0 {
+	if err := conn.QueryRow(ctx, sql, schemaName, table).Scan(&found); err != nil {
 		return err
+	}
+	if found || version == 0 {
+		return nil
 	}
 	return &schema.Error{Problem: schema.ObjectMissing, Schema: schemaName, Object: table}
 }

@@ -148,8 +148,11 @@ func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid
 	if errors.Is(err, pgx.ErrNoRows) {
 		return false, nil
 	}
-	if err != nil || valid {
+	if err != nil {
 		return valid, err
+	}
+	if valid {
+		return valid, nil
 	}
 	_, err = conn.Exec(ctx, "drop index concurrently if exists "+schema.Quote(schemaName)+"."+schema.Quote(index))
 	return false, err

@@ -205,7 +205,7 @@ func recipientGroups(status string) (groups []fields) {
 			case "reporting-mta":
 				aboutMessage = true
 			case "original-recipient", "final-recipient", "action", "status", "diagnostic-code":
-				if group[name] != "" || aboutMessage && len(group) == 0 { // some servers omit the empty lines
+				if group[name] != "" || (aboutMessage && len(group) == 0) { // some servers omit the empty lines
 					finish()
 				}
 				group[name] = value
@@ -237,7 +237,7 @@ func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []not
 	case "failed", "expired":
 		r.Kind = mailBounceKind(f)
 		// An alias such as team@ remains valid when one of its members bounces.
-		if listed.behindAlias || original != "" && final != "" && !sameMailbox(original, final) {
+		if listed.behindAlias || (original != "" && final != "" && !sameMailbox(original, final)) {
 			r.Kind = notifyq.ReportSoftBounced
 		}
 	case "delayed":

@@ -43,7 +43,7 @@ type listedFailure struct {
 // parseNotice returns an empty notice unless a mail server wrote the text. People and automatic replies quote bounces too.
 func parseNotice(header fields, text string) (n notice) {
 	failed := header["x-failed-recipients"]
-	if failed == "" && !daemonSender().MatchString(header["from"]) || replySubject().MatchString(header["subject"]) {
+	if (failed == "" && !daemonSender().MatchString(header["from"])) || replySubject().MatchString(header["subject"]) {
 		return n
 	}
 	// The original's content must never be read as a list of failures.
@@ -89,7 +89,7 @@ func listFailures(text string) (failures []listedFailure) {
 		match := entryStart().FindStringSubmatch(line)
 		// A wrapped diagnostic can also start with an address, but it is indented further or has angle brackets.
 		sibling := match != nil && match[1] == indent && !strings.HasPrefix(line[len(indent):], "<")
-		if match != nil && (start < 0 || (afterBlank || sibling) && (addr == "" || match[2] != addr)) {
+		if match != nil && (start < 0 || ((afterBlank || sibling) && (addr == "" || match[2] != addr))) {
 			if start >= 0 {
 				failures = append(failures, newListedFailure(addr, text[start:end]))
 			}

@@ -88,7 +88,7 @@ func noticeLines(text string) (lines []string) {
 		}
 		isRule := strings.HasPrefix(words, "---")
 		switch {
-		case isRule && (sectionTitle().MatchString(words) || !afterAddress && strings.Trim(words, "-") == ""):
+		case isRule && (sectionTitle().MatchString(words) || (!afterAddress && strings.Trim(words, "-") == "")):
 			line = "\n"
 		case replyFollows().MatchString(words):
 		case strings.HasPrefix(words, "From:") && strings.Contains(words, " RCPT: "): // some versions of qmail list the envelope
@@ -170,14 +170,14 @@ func (r *passageReader) read(line string) {
 		r.inAdvice = true
 		if strings.HasSuffix(words, ":") && !strings.ContainsAny(words, `"“`) { // a list of possible replies may follow
 			r.last = nil
-			r.leading = r.leading || len(r.passages) == 0 && !r.several
+			r.leading = r.leading || (len(r.passages) == 0 && !r.several)
 		}
 	case at != nil && sendmailVerdict().MatchString(words):
 		r.readVerdict(words[at[0]:at[1]], words, indent)
 	case at != nil && !(r.adjacent && !r.last.closed && strings.EqualFold(words[at[0]:at[1]], r.last.address)):
 		r.start(words[at[0]:at[1]], quotedSubject().ReplaceAllString(words, "$1"), indent)
 		// In a transcript, the next reply may be for the next recipient.
-		r.last.closed = r.last.closed || r.several && strings.ContainsAny(words[:1], "45<")
+		r.last.closed = r.last.closed || (r.several && strings.ContainsAny(words[:1], "45<"))
 		r.listing = strings.HasPrefix(words, ">>>") // pipelined commands are a list too
 	default:
 		r.readUnaddressed(words, indent)
@@ -252,7 +252,7 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 	hasCode := replyCode().MatchString(words)
 	isReply := hasCode || replyLabel().MatchString(words)
 	open := r.last != nil && !r.last.closed
-	isReply = isReply || r.listing && indent > r.last.indent
+	isReply = isReply || (r.listing && indent > r.last.indent)
 	r.listing = false
 	switch {
 	case r.namesOther(words, cmp.Or(r.last, &passage{}).address):
@@ -264,7 +264,7 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 		r.received = append(r.received, words)
 	case open && r.adjacent && indent >= r.last.indent && !(r.several && r.replied && hasCode):
 		r.extend(words)
-	case open && !r.replied && (hasCode || !r.strayed && (isReply || r.last.awaitsReply())):
+	case open && !r.replied && (hasCode || (!r.strayed && (isReply || r.last.awaitsReply()))):
 		r.last.indent = indent
 		r.extend(words)
 	case strings.HasPrefix(words, "<<<"):
@@ -275,7 +275,7 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 	default:
 		r.adjacent = false
 		r.strayed = true
-		r.leading = r.leading || len(r.passages) == 0 && isReply
+		r.leading = r.leading || (len(r.passages) == 0 && isReply)
 	}
 }
 

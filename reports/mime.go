@@ -154,7 +154,7 @@ func htmlText(page string) string {
 			lineStart = strings.HasSuffix(words, "\n")
 		}
 		end = at[1]
-		preformatted = tag == "pre" || preformatted && tag != "/pre"
+		preformatted = tag == "pre" || (preformatted && tag != "/pre")
 	}
 	return mailText([]byte(strings.ReplaceAll(html.UnescapeString(text.String()), "\u00a0", " ")))
 }

@@ -86,7 +86,7 @@ const maxSecrets = 20
 // New returns the handler without connecting to anything. If a field is invalid, it returns a [*notifyq.InvalidError]
 // that names the field but omits its value.
 func New(cfg Config) (http.Handler, error) {
-	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || ok && client == nil {
+	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || (ok && client == nil) {
 		return nil, invalid("Client", "is required")
 	}
 	h := &handler{

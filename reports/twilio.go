@@ -21,7 +21,7 @@ type twilio struct {
 
 func (c Config) newTwilio(tokens []string) (source, error) {
 	u, err := url.Parse(strings.TrimRight(c.URL, "/") + "/twilio")
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(c.URL, "?#") {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || u.User != nil || strings.ContainsAny(c.URL, "?#") {
 		return source{}, invalid("URL", "must be the handler's public URL, such as https://shop.example/reports, if TwilioTokens is set")
 	}
 	port := ":" + cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])

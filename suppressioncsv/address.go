@@ -125,7 +125,7 @@ func phoneNumber(text, country string) (string, error) {
 // and 11 in a few countries.
 func withPlus(digits string) string {
 	number, err := phonenumbers.Parse("+"+digits, "")
-	if err != nil || len(digits) < 11 || len(digits) == 11 && !phonenumbers.IsValidNumber(number) || !phonenumbers.IsPossibleNumber(number) {
+	if err != nil || len(digits) < 11 || (len(digits) == 11 && !phonenumbers.IsValidNumber(number)) || !phonenumbers.IsPossibleNumber(number) {
 		return ""
 	}
 	return "+" + digits

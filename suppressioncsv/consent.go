@@ -122,8 +122,8 @@ func asConsent(index int, header string) (consentColumn, bool) {
 
 // interpret sets the meaning from the roles of the header's words.
 func (c *consentColumn) interpret(roles map[string]bool) bool {
-	allowed := roles["allowed"] || !c.unsure && (roles["topic"] && !roles["status"] || roles["verb"] && c.channel != "" && !c.dated) ||
-		roles["verb"] && roles["topic"]
+	allowed := roles["allowed"] || (!c.unsure && ((roles["topic"] && !roles["status"]) || (roles["verb"] && c.channel != "" && !c.dated))) ||
+		(roles["verb"] && roles["topic"])
 	switch {
 	case roles["complaint"]:
 		c.meaning = meansBlocked
@@ -136,7 +136,7 @@ func (c *consentColumn) interpret(roles map[string]bool) bool {
 		c.reason = notifyq.SuppressionBounce
 	case roles["blocked"]:
 		c.meaning = meansBlocked
-	case roles["not"] && (allowed || c.channel != "" && !c.unsure && !strings.HasSuffix(c.name, "no")): // "Phone no" is a number
+	case roles["not"] && (allowed || (c.channel != "" && !c.unsure && !strings.HasSuffix(c.name, "no"))): // "Phone no" is a number
 		c.meaning = meansBlocked
 		c.reason = notifyq.SuppressionUnsubscribe
 		return true
@@ -145,7 +145,7 @@ func (c *consentColumn) interpret(roles map[string]bool) bool {
 	case listed("active isactive enabled gdpr", c.name): // "yes" could mean either
 		c.unsure = true
 	default:
-		return roles["status"] || roles["topic"] && c.channel != ""
+		return roles["status"] || (roles["topic"] && c.channel != "")
 	}
 	c.unsure = c.unsure || roles["not"]
 	return true
@@ -202,17 +202,17 @@ var listedReasons = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCom
 func (v *consent) read(c consentColumn, text string, r row) bool {
 	word := fold(text)
 	yes, err := parseBool("", text)
-	v.lifted = v.lifted || !r.vendor && err == nil && !yes && listed("suppressed inactive", c.name)
+	v.lifted = v.lifted || (!r.vendor && err == nil && !yes && listed("suppressed inactive", c.name))
 	switch {
 	case isNull(text), text == "[]":
 		undated := c.dated && (c.meaning != meansBlocked || r.value(colReason) != "") // a row with a reason is a block even without a date
-		v.decisive = v.decisive || r.contacts || c.name != "status" && !c.explain && !c.unsure && !undated
+		v.decisive = v.decisive || r.contacts || (c.name != "status" && !c.explain && !c.unsure && !undated)
 	case c.dated && c.meaning != meansBlocked:
 		v.changed = cmp.Or(v.changed, text)
 	case err == nil && c.meaning == meansAllowed:
 		v.decisive = true
 		v.declined = v.declined || !yes
-		v.subscribed = v.subscribed || yes && listed("subscribed issubscribed", c.name)
+		v.subscribed = v.subscribed || (yes && listed("subscribed issubscribed", c.name))
 	case err == nil && c.meaning == meansBlocked && yes:
 		v.stated = append(v.stated, c.reason)
 	case err == nil && c.meaning == meansBlocked:
@@ -239,7 +239,7 @@ func (v *consent) read(c consentColumn, text string, r row) bool {
 
 func (v *consent) readState(c consentColumn, word string) bool {
 	plain := c.name == "status" && !c.unsure
-	v.soft = v.soft || plain && listed(deliverableNames, word)
+	v.soft = v.soft || (plain && listed(deliverableNames, word))
 	switch reason := reasonNamed(word); {
 	case reason != "" && plain:
 		v.named = reason

@@ -40,11 +40,11 @@ func (l *layout) findConsent(head []byte) error {
 	}
 	for i, s := range l.sampleColumns(head) {
 		c, ok := asConsent(i, l.header[i])
-		holdsStates := c.name == "status" || s.hasSubscribers() && slices.Contains(l.at[colType], i)
+		holdsStates := c.name == "status" || (s.hasSubscribers() && slices.Contains(l.at[colType], i))
 		switch {
 		case l.reserved(i) && !holdsStates && (!ok || !c.dated):
 			continue
-		case !ok && (s.hasSubscribers() || c.topic && (s.yes || s.no) && !s.other):
+		case !ok && (s.hasSubscribers() || (c.topic && (s.yes || s.no) && !s.other)):
 			c = consentColumn{index: i, name: c.name, channel: c.channel, unsure: true}
 		case !ok:
 			l.noteUnknown(c, s)
@@ -97,7 +97,7 @@ func (l *layout) adopt(c *consentColumn) bool {
 		if l.mailchimp && (c.meaning != meansStatus || c.unsure) {
 			return false
 		}
-		c.unsure = c.unsure || l.mailchimp || c.channel == "" && (c.meaning != meansBlocked || c.name == "inactive")
+		c.unsure = c.unsure || l.mailchimp || (c.channel == "" && (c.meaning != meansBlocked || c.name == "inactive"))
 	}
 	c.channel = cmp.Or(c.channel, notifyq.ChannelEmail)
 	return true
@@ -115,7 +115,7 @@ type sample struct {
 }
 
 // hasSubscribers reports whether the column calls someone subscribed, whatever its header.
-func (s *sample) hasSubscribers() bool { return s.subscribed || s.active && s.gone }
+func (s *sample) hasSubscribers() bool { return s.subscribed || (s.active && s.gone) }
 
 func (s *sample) add(cell string) {
 	word := fold(cell)
@@ -123,7 +123,7 @@ func (s *sample) add(cell string) {
 	s.subscribed = s.subscribed || listed("subscribed neversubscribed notsubscribed nonsubscribed optedin", word)
 	s.active = s.active || listed(activeNames, word) || listed(subscribedNames, word)
 	s.gone = s.gone || reason == notifyq.SuppressionUnsubscribe || reason == notifyq.SuppressionBounce ||
-		s.holdsStatus && (reason != "" || word == "inactive" || listed(optOutNames, word))
+		(s.holdsStatus && (reason != "" || word == "inactive" || listed(optOutNames, word)))
 	if yes, err := parseBool("", cell); word != "" && err == nil { // 0 and 1 may be numbers
 		s.yes = s.yes || yes
 		s.no = s.no || !yes
@@ -175,7 +175,7 @@ func (l *layout) consentFor(channel notifyq.Channel) (columns []consentColumn) {
 	specific := l.has(colEmail) && channel != notifyq.ChannelEmail &&
 		slices.ContainsFunc(l.consent, func(c consentColumn) bool { return c.channel == channel && !c.unsure })
 	for _, c := range l.consent {
-		if c.channel == channel || c.channel == "" && !specific || c.channel == "other" && strings.Contains(c.name, fold(string(channel))) {
+		if c.channel == channel || (c.channel == "" && !specific) || (c.channel == "other" && strings.Contains(c.name, fold(string(channel)))) {
 			columns = append(columns, c)
 		}
 	}
@@ -191,7 +191,7 @@ func (r row) readConsent(o *Options, explained bool) (v consent, err error) {
 	if err != nil && r.consent != nil {
 		return v, err
 	}
-	if r.isEmail() || channel == "" && r.has(colEmail) {
+	if r.isEmail() || (channel == "" && r.has(colEmail)) {
 		channel = notifyq.ChannelEmail
 	}
 	columns := r.consentFor(cmp.Or(channel, notifyq.ChannelSMS))

@@ -40,8 +40,11 @@ func Export(ctx context.Context, client *notifyq.Client, w io.Writer, f notifyq.
 		for i := range page {
 			rows[i] = exportRow(&page[i])
 		}
-		if err := out.WriteAll(rows); err != nil || next == "" {
+		if err := out.WriteAll(rows); err != nil {
 			return err
+		}
+		if next == "" {
+			return nil
 		}
 		cursor = next
 	}

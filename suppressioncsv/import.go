@@ -186,8 +186,11 @@ func (f *file) next() (notifyq.Suppression, error) {
 		}
 		f.result.Rows++
 		s, err := f.parse(cells)
-		if err != nil || s.Reason != "" && !expired(&s) {
+		if err != nil {
 			return s, err
+		}
+		if s.Reason != "" && !expired(&s) {
+			return s, nil
 		}
 		f.result.Skipped++
 	}

@@ -147,7 +147,7 @@ func detect(head []byte) layout {
 				break // the import reports it if this delimiter is chosen
 			}
 			l := asHeader(cells)
-			if l.known > best.known || l.known == best.known && len(l.header) > len(best.header) {
+			if l.known > best.known || (l.known == best.known && len(l.header) > len(best.header)) {
 				best = l
 				best.delimiter = delimiter
 				best.headerLine = rows.Line

@@ -59,7 +59,7 @@ func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
 	if err != nil {
 		return s, err
 	}
-	s.AllTenants = s.AllTenants || o.AllTenants && s.Tenant == ""
+	s.AllTenants = s.AllTenants || (o.AllTenants && s.Tenant == "")
 	s.Channel, s.Address, err = r.address(o)
 	if err != nil {
 		return s, err

@@ -70,7 +70,7 @@ func (o *output) addressItems() []addressItem {
 			piece := literal[:n]
 			literal = literal[n:]
 			quoted = quoted != (piece == `"`)
-			if last := &items[len(items)-1]; quoted || piece != "," && piece != ";" {
+			if last := &items[len(items)-1]; quoted || (piece != "," && piece != ";") {
 				last.text = last.text + piece
 				last.shape = last.shape + piece
 			} else {
@@ -91,7 +91,7 @@ func (a addressItem) withQuotedName() string {
 	end := strings.LastIndexByte(a.shape, '<')
 	unsafe := false
 	for i := range max(end, 0) {
-		unsafe = unsafe || a.shape[i] == variableByte[0] && strings.IndexByte(`@"<\`, a.text[i]) >= 0
+		unsafe = unsafe || (a.shape[i] == variableByte[0] && strings.IndexByte(`@"<\`, a.text[i]) >= 0)
 	}
 	if !unsafe {
 		return a.text

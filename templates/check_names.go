@@ -123,7 +123,7 @@ func (l *library) rightName(name string, present map[string]bool) string {
 	stem := otherExtensions.ReplaceAllString(base, "")
 	exists := func(channel string) bool { return present[normalize(path.Join(dir, channel+extension))] }
 	channel, tag := splitStem(stem, usualStems, exists)
-	if stem == base || channel == "" && !strings.Contains(base, extension) {
+	if stem == base || (channel == "" && !strings.Contains(base, extension)) {
 		return ""
 	}
 	channel = cmp.Or(channel, stem)
@@ -157,7 +157,7 @@ func splitStem(stem string, known []string, exists func(string) bool) (channel, 
 	usual := func(word string) string {
 		near := suggest.Closest(word, known)
 		// Names such as sns, gmail, email2 and telegram.a are deliberate.
-		if near == "" || strings.TrimSuffix(word, "s") != strings.TrimSuffix(near, "s") && (len(word) <= 3 || near[0] != word[0] || strings.HasPrefix(word, near)) {
+		if near == "" || (strings.TrimSuffix(word, "s") != strings.TrimSuffix(near, "s") && (len(word) <= 3 || near[0] != word[0] || strings.HasPrefix(word, near))) {
 			return ""
 		}
 		return near

@@ -317,10 +317,10 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	newest := items[len(items)-1]
 	limits := j.limitsOf(newest.file, newest.rendered)
 	maySummarize := allPlain && !j.isChosen()
-	mail = baseOf(string(j.channel)) == "email" || mail && !maySummarize && limits == unlimited
+	mail = baseOf(string(j.channel)) == "email" || (mail && !maySummarize && limits == unlimited)
 	_, filesFit := attachments(items, func(it item) members { return it.rendered })
 	switch {
-	case maySummarize && (!hasBodies || !filesFit || !mail && own == nil):
+	case maySummarize && (!hasBodies || !filesFit || (!mail && own == nil)):
 		return nil, nil
 	case j.isChosen() && !filesFit:
 		return nil, errTooLarge
@@ -408,7 +408,7 @@ func (j *job) joinMail(whole *view, items []item, directions []direction, allPla
 	}
 
 	d, err := j.run(f, parts, whole, lengths{})
-	if err != nil || (allPlain || j.isChosen()) && d.printsNoLink() { // the layout needs variables or a link that these items lack
+	if err != nil || ((allPlain || j.isChosen()) && d.printsNoLink()) { // the layout needs variables or a link that these items lack
 		d, err = j.run(f, f.bare, whole, lengths{})
 	}
 	return d.members, err
@@ -492,7 +492,7 @@ func (it item) convert(to dialect) {
 		it.view.Subject = escaped(it.view.chat.escape(to.markup, string(it.view.Subject)))
 		texts = texts[1:]
 	}
-	if from == to || !known && to.mode == "" { // the channel would have read a plain payload as markup too
+	if from == to || (!known && to.mode == "") { // the channel would have read a plain payload as markup too
 		return
 	}
 	if it.view.chat != noChat && it.file != nil && (it.isMarkdown() || it.file.markup == slack) { // it was rendered for that chat

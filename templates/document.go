@@ -13,7 +13,7 @@ import (
 
 // isBlank reports whether t shows nothing, and may stand anywhere.
 func (t token) isBlank() bool {
-	return t.Type == html.CommentToken || t.Type == html.TextToken && strings.Trim(t.raw, spaces+"\uFEFF") == ""
+	return t.Type == html.CommentToken || (t.Type == html.TextToken && strings.Trim(t.raw, spaces+"\uFEFF") == "")
 }
 
 // frame has the tags that a document has once, in their order.
@@ -109,7 +109,7 @@ func flatten(page string) string {
 			if strings.HasPrefix(page, t.raw) {
 				d.prolog = t.raw + "\n"
 			}
-		case d.inHead && (d.openElement != "" || t.isBlank() || t.Type != html.TextToken && slices.Contains(headElements, t.Data)):
+		case d.inHead && (d.openElement != "" || t.isBlank() || (t.Type != html.TextToken && slices.Contains(headElements, t.Data))):
 			d.addToHead(t)
 		default:
 			d.leaveHead()

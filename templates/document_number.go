@@ -37,11 +37,11 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 	written := string(text[start:])
 	s := strings.TrimLeft(written, " \n")
 	space := written[:len(written)-len(s)]
-	if s == "" || e.look&(raised|lowered) == 0 && (space != "" || !cents.MatchString(s)) {
+	if s == "" || (e.look&(raised|lowered) == 0 && (space != "" || !cents.MatchString(s))) {
 		return text
 	}
 	before := string(text[max(start-nearby, 0):start])
-	touches := space == "" || space == " " && len(s) == 2
+	touches := space == "" || (space == " " && len(s) == 2)
 	if separator, ok := w.centsSeparator(before, s); ok && touches && w.links == e.links {
 		return append(text[:start], separator+s...)
 	}

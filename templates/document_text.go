@@ -132,7 +132,7 @@ func (w *textWriter) start(t token) {
 	if w.parent().name == "p" && (slices.Contains(paragraphs, t.Data) || slices.Contains(lineElements, t.Data)) {
 		w.end("p")
 	}
-	if t.Data == "a" || w.parent().name == t.Data && slices.Contains([]string{"li", "td", "th", "tr"}, t.Data) {
+	if t.Data == "a" || (w.parent().name == t.Data && slices.Contains([]string{"li", "td", "th", "tr"}, t.Data)) {
 		w.end(t.Data)
 	}
 	w.endStruckAt(t.Data)
@@ -163,14 +163,14 @@ func (w *textWriter) start(t token) {
 		}
 	case t.Data == "td" || t.Data == "th":
 		row := w.text[parent.start:]
-		w.inRow = w.inRow || len(row) > 0 && len(row) <= maxRowBytes && !bytes.Contains(bytes.TrimSpace(row), []byte("\n"))
+		w.inRow = w.inRow || (len(row) > 0 && len(row) <= maxRowBytes && !bytes.Contains(bytes.TrimSpace(row), []byte("\n")))
 	case t.Data == "img":
 		w.write(" "+t.attr("alt")+" ", false)
 	case t.Data == "ol":
 		e.counter = w.counterOf(t)
 	}
 	w.separate(e, spaceBefore)
-	if slices.Contains(voidElements, t.Data) || t.Type != html.StartTagToken && e.omitted() {
+	if slices.Contains(voidElements, t.Data) || (t.Type != html.StartTagToken && e.omitted()) {
 		w.styles.leave(e.selectors)
 		return
 	}
@@ -236,7 +236,7 @@ func isAlphanumeric(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit
 func (w *textWriter) write(text string, pre bool) {
 	for {
 		run := 0 // ASCII words with single spaces between them are written as one
-		for run+1 < len(text) && (isGraphic(text[run]) || run > 0 && text[run] == ' ' && isGraphic(text[run+1])) {
+		for run+1 < len(text) && (isGraphic(text[run]) || (run > 0 && text[run] == ' ' && isGraphic(text[run+1]))) {
 			run++
 		}
 		end := run + strings.IndexFunc(text[run:], unicode.IsSpace)
@@ -258,14 +258,14 @@ func isGraphic(b byte) bool { return b > ' ' && b <= '~' }
 
 // word skips the invisible characters that pad a preheader. Inside a word they have a meaning, as in Persian and emoji.
 func (w *textWriter) word(s string) {
-	if s == "" || s[0] >= utf8.RuneSelf && strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "" {
+	if s == "" || (s[0] >= utf8.RuneSelf && strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "") {
 		return
 	}
 	w.endStruck(s)
 	if w.apart != nil || w.afterURL {
 		last, _ := utf8.DecodeLastRune(w.text)
 		first, _ := utf8.DecodeRuneInString(s)
-		w.space = w.space || w.afterURL && isAlphanumeric(first) || w.apart != nil && w.apart(last) && w.apart(first)
+		w.space = w.space || (w.afterURL && isAlphanumeric(first)) || (w.apart != nil && w.apart(last) && w.apart(first))
 		w.apart = nil
 		w.afterURL = false
 	}
@@ -301,7 +301,7 @@ func (w *textWriter) endStruck(next string) {
 	whole := string(w.struck)
 	w.struck = w.struck[:0]
 	words := strings.Join(strings.Fields(whole), " ")
-	if words == "" || isCapitalized(words) && isCapitalized(next) {
+	if words == "" || (isCapitalized(words) && isCapitalized(next)) {
 		w.space = w.space || words != whole
 		return
 	}

@@ -341,7 +341,7 @@ func (o *output) endLink(next string) {
 	if string(between) == ":" && next != "" && strings.Trim(next, "0123456789") == "" { // a port
 		return
 	}
-	if separates || len(between) == 0 && unicode.IsSpace(first) {
+	if separates || (len(between) == 0 && unicode.IsSpace(first)) {
 		o.textEnd = len(o.text)
 	}
 }
@@ -392,12 +392,12 @@ func (o *output) decode(text []byte) (s string) {
 
 // isURL reports whether the whole part or JSON string is a URL.
 func (o *output) isURL() bool {
-	return o.part == "url" || o.part == "json" && strings.HasSuffix(strings.ToLower(o.key), "url")
+	return o.part == "url" || (o.part == "json" && strings.HasSuffix(strings.ToLower(o.key), "url"))
 }
 
 // markup returns the markup of the current text. Telegram parses only a message's text, and shows buttons as they are.
 func (o *output) markup() markup {
-	if o.isURL() || slices.Contains(o.path, "reply_markup") || o.file.markup == markdown && !o.isMarkdown() {
+	if o.isURL() || slices.Contains(o.path, "reply_markup") || (o.file.markup == markdown && !o.isMarkdown()) {
 		return plain
 	}
 	if o.chat.hasOwnEscapes(o.dialect) && o.chat.showsAsIs(o.path, o.key) {
@@ -441,7 +441,7 @@ func (o *output) endList() {
 	list := o.lists[len(o.lists)-1]
 	o.lists = o.lists[:len(o.lists)-1]
 	start := list.start
-	if list.itemRanges != o.job.itemRanges || o.part == "json" && (!o.inString || start < o.stringStart) || o.inAddresses() {
+	if list.itemRanges != o.job.itemRanges || (o.part == "json" && (!o.inString || start < o.stringStart)) || o.inAddresses() {
 		return
 	}
 	whole := o.decoded(start)
@@ -488,8 +488,8 @@ func (o *output) inURL() (inURL, query bool) {
 	if _, address, absolute := strings.Cut(word, "://"); absolute {
 		return true, strings.ContainsAny(address, "?#")
 	}
-	inURL = o.isURL() || o.dialect == slack && bytes.HasSuffix(before, []byte("<")) ||
-		o.file.markup == telegram && bytes.HasSuffix(before, []byte(`href="`))
+	inURL = o.isURL() || (o.dialect == slack && bytes.HasSuffix(before, []byte("<"))) ||
+		(o.file.markup == telegram && bytes.HasSuffix(before, []byte(`href="`)))
 	return inURL, strings.ContainsAny(strings.TrimPrefix(word, "#"), "?#")
 }
 
@@ -513,7 +513,7 @@ func (o *output) encode(source, s string, query bool) (string, error) {
 func percentEncode(s, more string) string {
 	var b strings.Builder
 	for i, c := range []byte(s) {
-		if endsURL(rune(c)) || c == '%' && !percentEscape.MatchString(s[i:]) || strings.IndexByte(more, c) >= 0 {
+		if endsURL(rune(c)) || (c == '%' && !percentEscape.MatchString(s[i:])) || strings.IndexByte(more, c) >= 0 {
 			fmt.Fprintf(&b, "%%%02X", c)
 		} else {
 			b.WriteByte(c)

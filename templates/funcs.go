@@ -61,7 +61,7 @@ func checkFunctions(own map[string]any) (err error) {
 
 // orDefault differs from Go's "or" in that 0 and false are values.
 func orDefault(fallback, value any) any {
-	if v := reflect.ValueOf(value); !v.IsValid() || v.Kind() == reflect.String && v.Len() == 0 {
+	if v := reflect.ValueOf(value); !v.IsValid() || (v.Kind() == reflect.String && v.Len() == 0) {
 		return fallback
 	}
 	return value
@@ -118,7 +118,7 @@ func isText(value any) bool {
 
 func equal(a, b any) bool {
 	order, ok := compare(a, b)
-	return ok && order == 0 || reflect.DeepEqual(a, b)
+	return (ok && order == 0) || reflect.DeepEqual(a, b)
 }
 
 func ordered(accepted ...int) func(a, b any) (bool, error) {

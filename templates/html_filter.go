@@ -63,7 +63,7 @@ func (s schemes) allow(url string) bool {
 // start reports whether text starts with a whole URL.
 func (s schemes) start(text string) bool {
 	scheme, rest, found := strings.Cut(text, ":")
-	return found && s.has(html.UnescapeString(scheme)) && !strings.HasPrefix(rest, " ") || strings.HasPrefix(text, noLink)
+	return (found && s.has(html.UnescapeString(scheme)) && !strings.HasPrefix(rest, " ")) || strings.HasPrefix(text, noLink)
 }
 
 // dropScheme does for the other parts what signScheme does for HTML: a whole URL replaces the "https://" before it.

@@ -298,7 +298,7 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 	}
 	delete(own, name)
 	m, _ := markupOf(base, own) // compileParts reports its error
-	if mail := base == "email" || own["subject"] != nil && m == plain && defaultMarkup[base] == ""; mail && own["html"] == nil && isHTML(outside, own, shared) {
+	if mail := base == "email" || (own["subject"] != nil && m == plain && defaultMarkup[base] == ""); mail && own["html"] == nil && isHTML(outside, own, shared) {
 		asHTML := maps.Clone(own)
 		asHTML["html"] = outside
 		f, err = l.compileParts(name, key, asHTML, shared)

@@ -87,7 +87,7 @@ type markdownValue struct {
 func (o *output) endMarkdown(from int) {
 	values := o.markdownValues
 	o.markdownValues = nil
-	if len(values) == 0 || o.chat == noChat && !strings.ContainsAny(o.decoded(from), "`~<]/") { // it has no code and no link
+	if len(values) == 0 || (o.chat == noChat && !strings.ContainsAny(o.decoded(from), "`~<]/")) { // it has no code and no link
 		return
 	}
 	var source strings.Builder
@@ -98,7 +98,7 @@ func (o *output) endMarkdown(from int) {
 		v.text = o.decode(o.text[v.start:v.end])
 		done = v.end
 		// An empty value matters only where it separates two delimiters.
-		if v.text != "" || v.start > 0 && o.text[v.start-1] == '`' && bytes.HasPrefix(o.text[v.end:], []byte("`")) {
+		if v.text != "" || (v.start > 0 && o.text[v.start-1] == '`' && bytes.HasPrefix(o.text[v.end:], []byte("`"))) {
 			source.WriteString(valueMark)
 			kept = append(kept, v)
 		}

@@ -103,7 +103,7 @@ func (s *sharedPayloads) parse(memory content.Memory, tenant string, payload []b
 	payload = bytes.Clone(payload) // the caller may reuse it
 	common, user = content.CutUser(payload)
 	m, isTemplate, err = parseAny(payload)
-	if isTemplate && err == nil && (user == nil || m.userJSON != nil && &m.userJSON[0] == &user[0]) { // not a kept member's "user"
+	if isTemplate && err == nil && (user == nil || (m.userJSON != nil && &m.userJSON[0] == &user[0])) { // not a kept member's "user"
 		m.shared = &sharedPayload{common: common, parsed: m, variables: m.variables(false), cache: s, memory: memory}
 		m.shared.dataHash = sync.OnceValue(m.shared.parsed.dataHash)
 		s.add(key, m.shared, len(payload)+decodedSize(m.data))

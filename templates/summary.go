@@ -48,7 +48,7 @@ func (j *job) summarize(key string, items []item, limits size.Format) (members, 
 	s := summary{job: j, items: items, limits: limits, dialect: dialect{markup: plain}}
 	all := digestMember(key, items) // before they are shortened
 	for _, it := range items {
-		if d, known := it.dialect(); known && (s.markup == plain || d.mode != "" && s.markup != telegram) {
+		if d, known := it.dialect(); known && (s.markup == plain || (d.mode != "" && s.markup != telegram)) {
 			s.dialect = d
 		}
 	}

@@ -21,7 +21,7 @@ var exampleTime = time.Date(2030, time.March, 19, 16, 45, 27, 0, time.UTC)
 
 // layoutFault describes the mistake in a layout, or returns "". hasStyles is false for time.Time's own Format.
 func layoutFault(layout string, hasStyles bool) string {
-	if hasStyles && isStyle(layout) || len(layout) > maxLayoutBytes {
+	if (hasStyles && isStyle(layout)) || len(layout) > maxLayoutBytes {
 		return ""
 	}
 	style := nearestStyle(layout)
@@ -267,7 +267,7 @@ func translateWord(list, word string) string {
 		after := strings.TrimLeft(rest, rest[:1])
 		run := rest[:len(rest)-len(after)]
 		element, ok := goElement(list, run)
-		if !ok || len(run) == 1 && list != phpElements && !strings.Contains("TZAa", run) { // "at" and "de" are words
+		if !ok || (len(run) == 1 && list != phpElements && !strings.Contains("TZAa", run)) { // "at" and "de" are words
 			return word
 		}
 		meant = meant + element
@@ -300,14 +300,14 @@ func meantClock(m []string, layout string) string {
 		}
 	}
 	given := []string{hour, minute}
-	if isVerbatim(m[0]) || hour+minute == "0405" && second == "" && !showsDay(layout) || hour+minute == "0700" { // a fixed time, minutes and seconds, or an offset
+	if isVerbatim(m[0]) || (hour+minute == "0405" && second == "" && !showsDay(layout)) || hour+minute == "0700" { // a fixed time, minutes and seconds, or an offset
 		return m[0]
 	}
 	if period != "" && !hasPeriod(period) {
 		period = strings.Replace(period, strings.TrimSpace(period), map[bool]string{true: "PM", false: "pm"}[period == strings.ToUpper(period)], 1)
 	}
 	switch twelve := period != "" || hasPeriod(layout); {
-	case !twelve || period == "" && hour == "15":
+	case !twelve || (period == "" && hour == "15"):
 		hour = "15"
 	case hour != "03":
 		hour = "3"
@@ -321,7 +321,7 @@ func meantClock(m []string, layout string) string {
 	if digits := strings.TrimLeft(fraction, ".,"); strings.Trim(digits, "9") != "" {
 		fraction = fraction[:1] + strings.Repeat("0", len(digits))
 	}
-	if !isVerbatim(offset) && !strings.Contains(offset, "-07") || strings.Contains(offset, "+07") {
+	if (!isVerbatim(offset) && !strings.Contains(offset, "-07")) || strings.Contains(offset, "+07") {
 		offset = offset[:strings.IndexAny(offset, "+-")] + map[bool]string{true: "-07:00", false: "-0700"}[strings.Contains(offset, ":")]
 	}
 	return hour + separator + minute + strings.TrimSuffix(":"+second, ":") + fraction + period + offset
@@ -349,11 +349,11 @@ func meantDate(date string) string {
 	switch {
 	case has(0, "15", "3", "03") && has(1, "04") && has(2, "05"),
 		has(0, "2006", "06") && has(1, "1", "01") && has(2, "2", "02"),
-		(monthFirst || has(0, "2", "02") && has(1, "1", "01")) && has(2, "2006", "06"):
+		(monthFirst || (has(0, "2", "02") && has(1, "1", "01"))) && has(2, "2006", "06"):
 		return date
-	case len(n[0]) == 4 || has(0, "06") && has(1, "02"):
+	case len(n[0]) == 4 || (has(0, "06") && has(1, "02")):
 		n = []string{year, month, day}
-	case second > 12 || first <= 12 && separator == "/" && !has(0, "2", "02"):
+	case second > 12 || (first <= 12 && separator == "/" && !has(0, "2", "02")):
 		n = []string{month, day, year}
 	default:
 		n = []string{day, month, year}
@@ -409,7 +409,7 @@ func meantName(word, layout string) string {
 		month := time.Month(i + 1).String()
 		weekday := time.Weekday(i % 7).String()
 		isMonth = isMonth || word == month || word == month[:3] || word == strings.ToUpper(month[:3])
-		isWeekday = isWeekday || word == weekday || word == weekday[:3] && showsMonth(layout) || word == weekday[:3] && strings.HasPrefix(layout, word+",")
+		isWeekday = isWeekday || word == weekday || (word == weekday[:3] && showsMonth(layout)) || (word == weekday[:3] && strings.HasPrefix(layout, word+","))
 	}
 	name := ""
 	if isMonth && !monthElement.MatchString(layout) {
@@ -426,7 +426,7 @@ func meantName(word, layout string) string {
 // meantDigits corrects a number that is part of no date or clock.
 func meantDigits(digits, layout string) string {
 	switch {
-	case digits == "2006" || len(digits) > 2 && rightDigits.MatchString(digits):
+	case digits == "2006" || (len(digits) > 2 && rightDigits.MatchString(digits)):
 		return digits
 	case len(digits) == 4:
 		return "2006"
@@ -440,7 +440,7 @@ func meantDigits(digits, layout string) string {
 	// Beside the name of a month, it is the day. Go reads the 2 in 25 as one.
 	others := strings.Replace(layout, "2006", "", 1)
 	hasDay := slices.ContainsFunc(digitRun().FindAllString(others, -1), func(run string) bool { return run == "2" || run == "02" })
-	if strings.Contains(layout, "Jan") && !hasDay || !rightDigits.MatchString(digits) {
+	if (strings.Contains(layout, "Jan") && !hasDay) || !rightDigits.MatchString(digits) {
 		return "2"
 	}
 	return digits

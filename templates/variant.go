@@ -69,7 +69,7 @@ func printsMoney(all trees) (found bool) {
 		walk(tree.Root, func(node parse.Node) {
 			eachCommand(pipeOf(node), func(command *parse.CommandNode) {
 				function, ok := command.Args[0].(*parse.IdentifierNode)
-				found = found || ok && slices.Contains([]string{"money", "moneyMajor"}, function.Ident)
+				found = found || (ok && slices.Contains([]string{"money", "moneyMajor"}, function.Ident))
 			})
 		})
 	}

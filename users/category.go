@@ -169,7 +169,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	err := c.write(ctx, "set category", func(q store.Querier) error {
 		all, err := c.lockCategories(ctx, q)
 		removed = settingdiff.Of(all[name], cat, settingdiff.Removed)
-		if old := all[name]; err != nil || old.Title == cat.Title && old.Description == cat.Description && slices.Equal(old.Via, cat.Via) {
+		if old := all[name]; err != nil || (old.Title == cat.Title && old.Description == cat.Description && slices.Equal(old.Via, cat.Via)) {
 			return err
 		}
 		return c.storeCategory(ctx, q, all, name, cat, store.By{Actor: core.ActorOf(ctx)})

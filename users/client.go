@@ -195,7 +195,7 @@ func (c *Client) InSQL(tx notifyq.SQLTx) *Client {
 }
 
 func checkTx(tx reflect.Value) error {
-	if !tx.IsValid() || tx.Kind() == reflect.Pointer && tx.IsNil() {
+	if !tx.IsValid() || (tx.Kind() == reflect.Pointer && tx.IsNil()) {
 		return invalid("tx", "must not be nil")
 	}
 	return nil

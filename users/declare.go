@@ -134,7 +134,7 @@ func (d *declaring[T]) isStored(declaration string) bool {
 // but also when an old process restarts during a deployment, so it replaces only another declaration and not an operator's change.
 func (d *declaring[T]) supersedes() bool {
 	next := declarationOf(d.next)
-	return !slices.Contains(d.history, next) || !d.isStored(next) && d.isStored(d.history[len(d.history)-1])
+	return !slices.Contains(d.history, next) || (!d.isStored(next) && d.isStored(d.history[len(d.history)-1]))
 }
 
 // warning describes what the declaration loses or leaves alone, or returns "". lost compares old with another value.
@@ -151,7 +151,7 @@ func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
 		return fmt.Sprintf(format, d.subject, settingdiff.List(values))
 	}
 	switch {
-	case d.isStored(next) || !d.exists && last == "":
+	case d.isStored(next) || (!d.exists && last == ""):
 		return ""
 	case !d.supersedes():
 		return fmt.Sprintf("The %s differs from its declaration, because it was changed or deleted since. That change stays.", d.subject)

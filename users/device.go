@@ -254,8 +254,11 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 		return err
 	}
 	changesOwner := owner != "" && owner != id
-	if err := c.unsuppressToken(ctx, q, device, changesOwner); err != nil || !changesOwner {
+	if err := c.unsuppressToken(ctx, q, device, changesOwner); err != nil {
 		return err
+	}
+	if !changesOwner {
+		return nil
 	}
 	return c.exec(ctx, q, freeSlotsSQL, c.tenant, owner, address)
 }
@@ -324,8 +327,11 @@ func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) 
 			}
 		}
 	}
-	if err != nil || ids == nil {
+	if err != nil {
 		return err
+	}
+	if ids == nil {
+		return nil
 	}
 	return c.exec(ctx, q, setSourceSQL, ids, erasedOwner)
 }

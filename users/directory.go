@@ -134,7 +134,7 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 	if p.Cursor != "" {
 		text, err := base64.RawURLEncoding.DecodeString(p.Cursor)
 		tenant, id, _ = strings.Cut(string(text), "\n")
-		if cmp.Or(err, c.checkID("", id), checkText("", tenant, notifyq.MaxTenantBytes)) != nil || !p.AllTenants && tenant != c.tenant {
+		if cmp.Or(err, c.checkID("", id), checkText("", tenant, notifyq.MaxTenantBytes)) != nil || (!p.AllTenants && tenant != c.tenant) {
 			return "", "", invalid("Cursor", "must come from a previous page")
 		}
 	}
@@ -151,8 +151,11 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 		keys.add(u.Tenant, person.Ref(&u).String())
 		return nil
 	})
-	if err != nil || keys == nil {
+	if err != nil {
 		return all, err
+	}
+	if keys == nil {
+		return all, nil
 	}
 	var n int
 	var k Contact

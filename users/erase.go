@@ -70,8 +70,11 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 	var ref string
 	err = c.atomically(ctx, "erase user", func(q store.Querier) error {
 		ref = ""
-		if err := c.query(ctx, q, lockForErasureSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil || ref == "" {
+		if err := c.query(ctx, q, lockForErasureSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil {
 			return err
+		}
+		if ref == "" {
+			return nil
 		}
 		if err := c.disownTokens(ctx, q, ref); err != nil {
 			return err
@@ -105,8 +108,11 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 	if err := c.eraseNotices(ctx, ref); err != nil {
 		return total, err
 	}
-	if err := c.eraseAddresses(ctx, id, ref, op, &total); err != nil || total.InFlight > 0 { // a repeat needs the addresses
+	if err := c.eraseAddresses(ctx, id, ref, op, &total); err != nil {
 		return total, err
+	}
+	if total.InFlight > 0 { // a repeat needs the addresses
+		return total, nil
 	}
 	return total, c.atomically(ctx, "erase user", func(q store.Querier) error { return c.exec(ctx, q, finishErasureSQL, c.tenant, ref) })
 }
@@ -164,13 +170,19 @@ func (c *Client) isShared(ctx context.Context, id, address string) (shared bool,
 	err = c.read(ctx, "erase user", func(q store.Querier) error {
 		return c.query(ctx, q, addressInUseSQL, []any{c.tenant, c.core.Canonicals(address)}, []any{&shared}, nil)
 	})
-	if err != nil || shared {
+	if err != nil {
 		return true, err
+	}
+	if shared {
+		return true, nil
 	}
 	for p := (notifyq.ListParams{Search: address, Limit: 500}); ; {
 		page, err := c.queue.List(replica.OnPrimary(ctx), p)
-		if err != nil || slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {
+		if err != nil {
 			return true, err
+		}
+		if slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {
+			return true, nil
 		}
 		p.Cursor = page.Next
 		if p.Cursor == "" || len(page.Jobs) == 0 { // without a match, it goes on to scan provider IDs

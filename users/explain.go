@@ -313,8 +313,11 @@ select n.id from @user_notices n
 func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, before, start uuid.UUID, limit int) (rows []*history, err error) {
 	if slices.Compare(before[:], start[:]) <= 0 {
 		rows, err = c.readHistory(ctx, q, u, before, limit)
-		if err != nil || len(rows) == limit || start == uuid.Max {
+		if err != nil {
 			return rows, err
+		}
+		if len(rows) == limit || start == uuid.Max {
+			return rows, nil
 		}
 		before = uuid.Max
 	}

@@ -159,8 +159,11 @@ func (e *export) writeNotices(ctx context.Context) error {
 		for i := 0; i < len(page) && err == nil; i++ {
 			err = e.add(page[i])
 		}
-		if err != nil || len(page) < batch {
+		if err != nil {
 			return err
+		}
+		if len(page) < batch {
+			return nil
 		}
 	}
 }
@@ -199,8 +202,8 @@ func (e *export) writeJobsTo(ctx context.Context, k *Contact, written map[uuid.U
 	}
 	return e.writeMatches(ctx, search, func(j *notifyq.Job) bool {
 		onChannel := covers(notifyq.Channel(base), j.Channel)
-		same := (onChannel || anyChannel) && e.c.core.Canonical(string(j.Channel), j.Recipient) == canonical ||
-			onChannel && base == "SMS" && len(numbers) < 2 && address.Same(j.Recipient, k.Address)
+		same := ((onChannel || anyChannel) && e.c.core.Canonical(string(j.Channel), j.Recipient) == canonical) ||
+			(onChannel && base == "SMS" && len(numbers) < 2 && address.Same(j.Recipient, k.Address))
 		if !same || j.User != "" || written[j.ID] || removedBefore(k, j.CreatedAt) {
 			return false
 		}
@@ -219,8 +222,11 @@ func (e *export) writeMatches(ctx context.Context, p notifyq.ListParams, keep fu
 		}
 		// Without a match, a search goes on to scan provider IDs.
 		p.Cursor = page.Next
-		if err != nil || p.Cursor == "" || p.Search != "" && len(page.Jobs) == 0 {
+		if err != nil {
 			return err
+		}
+		if p.Cursor == "" || (p.Search != "" && len(page.Jobs) == 0) {
+			return nil
 		}
 	}
 }

@@ -91,8 +91,11 @@ func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 
 func (f *fanOut) run(ctx context.Context) error {
 	err := f.load(ctx)
-	if err != nil || f.retracted {
+	if err != nil {
 		return err
+	}
+	if f.retracted {
+		return nil
 	}
 	if f.q.OldSnapshot {
 		f.probeTombstones()
@@ -179,8 +182,11 @@ func (f *fanOut) store(ctx context.Context) (err error) {
 	if f.raced {                      // a replay is exempt from refusals too
 		return errRaced
 	}
-	if err != nil || f.rejected == 0 {
+	if err != nil {
 		return err
+	}
+	if f.rejected == 0 {
+		return nil
 	}
 	return f.recordRefusals(ctx)
 }
@@ -246,7 +252,7 @@ func (f *fanOut) loadCategory(ctx context.Context) error {
 
 // differs compares the notice with a user's record. Releases before 0.5.0 stored no hash of sensitive contents.
 func (f *fanOut) differs(a *addressee, fingerprint, hash []byte) bool {
-	return !bytes.Equal(fingerprint, f.fingerprint) || len(hash) > 0 && !bytes.Equal(hash, a.hash)
+	return !bytes.Equal(fingerprint, f.fingerprint) || (len(hash) > 0 && !bytes.Equal(hash, a.hash))
 }
 
 // load reads the category and locks the users. Its snapshot is taken after sharedLock.
@@ -455,8 +461,11 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 func (f *fanOut) record(ctx context.Context) error {
 	c, lost := f.c, f.deferRecords()
 	err := f.q.Flush(ctx)
-	if err != nil || !f.raced {
+	if err != nil {
 		return err
+	}
+	if !f.raced {
+		return nil
 	}
 	f.raced = false
 	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool {

@@ -89,8 +89,11 @@ func (f *fanOut) loadFrequencies(ctx context.Context) (err error) {
 	maps.DeleteFunc(timings, func(_ uuid.UUID, t chosenTiming) bool {
 		return !slices.ContainsFunc(f.category.Via, func(v Via) bool { return t.frequency(f.n.Category, v.Channel) != Immediately })
 	})
-	if err != nil || len(timings) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(timings) == 0 {
+		return nil
 	}
 	f.digests = chosenDigests{timings: timings, joins: map[shapeKey]bool{}}
 	if _, f.digests.advanced, err = f.c.core.Store.Advanced(ctx, f.q); err != nil {
@@ -106,8 +109,11 @@ func (f *fanOut) roomForItems(ctx context.Context, wanted int) (int, error) {
 		return math.MaxInt, nil
 	}
 	limits, err := f.c.core.Store.TenantLimits(ctx, f.q, f.c.tenant)
-	if err != nil || limits.Backlog == 0 {
+	if err != nil {
 		return math.MaxInt, err
+	}
+	if limits.Backlog == 0 {
+		return math.MaxInt, nil
 	}
 	found, err := f.c.core.Store.SchedulingLimits(ctx, f.q, []string{f.c.tenant}, min(limits.Backlog/2+wanted, limits.Backlog))
 	l := found[f.c.tenant]
@@ -125,7 +131,7 @@ select coalesce(p.rules ->> 'quietHours', '[]') from @category_policies p
 
 // loadQuietPeriods reads the category's quiet hours, if an item could expire in them. It must follow loadExpiry.
 func (f *fanOut) loadQuietPeriods(ctx context.Context) error {
-	if f.digests.timings == nil || f.expireAfter == 0 && f.n.ExpiresAt.IsZero() {
+	if f.digests.timings == nil || (f.expireAfter == 0 && f.n.ExpiresAt.IsZero()) {
 		return nil
 	}
 	var periods string

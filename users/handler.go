@@ -218,7 +218,7 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 func (h *handler) allowOrigin(w http.ResponseWriter, r *http.Request) bool {
 	w.Header().Add("Vary", "Origin")
 	origin := r.Header.Get("Origin")
-	if origin == "" || !slices.Contains(h.c.cfg.Origins, origin) && !slices.Contains(h.c.cfg.Origins, "*") {
+	if origin == "" || (!slices.Contains(h.c.cfg.Origins, origin) && !slices.Contains(h.c.cfg.Origins, "*")) {
 		return false
 	}
 	w.Header().Set("Access-Control-Allow-Origin", origin)
@@ -282,7 +282,7 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 		h.c.core.Log.ErrorContext(ctx, "users.request_failed", "error", err)
 	}
 	code := store.Code(err)
-	if errors.Is(err, notifyq.ErrSchema) || store.IsReadOnly(err) || code != "" && store.IsTransientState(code) || code == "" && !store.IsMismatch(err) {
+	if errors.Is(err, notifyq.ErrSchema) || store.IsReadOnly(err) || (code != "" && store.IsTransientState(code)) || (code == "" && !store.IsMismatch(err)) {
 		return httpserver.Problem{
 			Status: http.StatusServiceUnavailable,
 			Code:   "database_unavailable",
@@ -551,8 +551,11 @@ func decodeTiming(body []byte) (change Timing, err error) {
 			{name: "digestAt"},
 		})
 	}
-	if err != nil || quiet == nil {
+	if err != nil {
 		return change, err
+	}
+	if quiet == nil {
+		return change, nil
 	}
 	change.QuietHours = &QuietHours{}
 	return change, decodeObject("quietHours.", *quiet, []member{

@@ -57,7 +57,7 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	}
 	// A job that waits is stored even if its channel is off, because the preference at that time decides. An opt-in channel
 	// needs consent now, because its default is lost if the category changes.
-	decided := due.Equal(f.now) && via.Digest == 0 || via.OptIn
+	decided := (due.Equal(f.now) && via.Digest == 0) || via.OptIn
 	if decided && !f.allows(a, via.Channel) {
 		return f.whyOff(a, via.Channel)
 	}

@@ -219,7 +219,7 @@ func formTiming(form url.Values) (change Timing) {
 	switch on, wasOn := form.Has("quiet"), form.Has("wasQuiet"); {
 	case wasOn && !on:
 		change.QuietHours = &QuietHours{}
-	case edited || on && !wasOn: // whoever enters times wants them, even without ticking the box
+	case edited || (on && !wasOn): // whoever enters times wants them, even without ticking the box
 		entered.From = cmp.Or(entered.From, "missing") // two empty times must not look like a removal
 		change.QuietHours = &entered
 	}

@@ -161,7 +161,7 @@ func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
 	spellings := map[string]bool{}
 	serves := false
 	for channel := range p.notice.Extra {
-		spellings[templateaccess.Stem(string(channel))], serves = true, serves || channel != Inbox && category.via(channel) != nil
+		spellings[templateaccess.Stem(string(channel))], serves = true, serves || (channel != Inbox && category.via(channel) != nil)
 	}
 	for _, a := range audience {
 		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool {
@@ -410,7 +410,7 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
 	return func(yield func(Via, notifyq.Channel) bool) {
 		for _, via := range cat.Via {
-			if !yield(via, via.Channel) || via.Fallback != "" && !yield(via, via.Fallback) {
+			if !yield(via, via.Channel) || (via.Fallback != "" && !yield(via, via.Fallback)) {
 				return
 			}
 		}

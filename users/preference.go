@@ -106,7 +106,7 @@ func (all choices) latest(name string, channel notifyq.Channel, byDefault choice
 	whole, off := all.categoryOff(name)
 	for _, ch := range all {
 		switch {
-		case !covers(ch.channel, channel) || ch.category != "" && !strings.EqualFold(ch.category, name):
+		case !covers(ch.channel, channel) || (ch.category != "" && !strings.EqualFold(ch.category, name)):
 		case ch.reset:
 			off = off && !ch.at.After(whole.at)
 		case !ch.at.Before(latest.at):
@@ -485,8 +485,11 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 		}
 		before, after, err := c.changePreferences(ctx, q, id, ref, source, defaults, changes)
 		list = after
-		if err != nil || source == fromAPI {
+		if err != nil {
 			return err
+		}
+		if source == fromAPI {
+			return nil
 		}
 		emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
 		if err == nil && len(emptied) > 0 {
@@ -509,8 +512,11 @@ func (c *Client) changePreferences(
 		return nil, nil, err
 	}
 	wanted, err := checkChanges("", defaults, before, changes)
-	if err != nil || len(wanted) == 0 {
+	if err != nil {
 		return before, before, err
+	}
+	if len(wanted) == 0 {
+		return before, before, nil
 	}
 	if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
 		return nil, nil, err
@@ -578,7 +584,7 @@ func checkChanges(prefix string, defaults, list, changes []Preference) (wanted [
 			return nil, invalid(field+"Channel", "must not be repeated for one category")
 		}
 		given[p.subject()] = true
-		echo := !change.Enabled && !p.Enabled && (change.ChannelOff && p.ChannelOff || change.CategoryOff && p.CategoryOff)
+		echo := !change.Enabled && !p.Enabled && ((change.ChannelOff && p.ChannelOff) || (change.CategoryOff && p.CategoryOff))
 		if !p.Essential && !echo { // a client that sends back the list has not chosen these
 			wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
 		}
@@ -612,7 +618,7 @@ func expandCategories(defaults, list, wanted []Preference) []Preference {
 			channelOn := !p.ChannelOff || slices.ContainsFunc(wanted, func(o Preference) bool {
 				return o.Category == "" && o.Enabled && covers(o.Channel, p.Channel)
 			})
-			if !whole.Enabled || defaults[i].Enabled && !p.Enabled && channelOn && findPreference(wanted, p.subject()) == nil {
+			if !whole.Enabled || (defaults[i].Enabled && !p.Enabled && channelOn && findPreference(wanted, p.subject()) == nil) {
 				wanted = append(wanted, Preference{
 					Category:    p.Category,
 					Channel:     p.Channel,

@@ -58,7 +58,7 @@ func newInboxReads(c *Client) *inboxReads {
 // rendering.
 func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 	unlessRead := h.unlessRead(d.Category, d.Channel)
-	if d.User == "" || d.Sensitive || !unlessRead && len(d.Items) == 0 { // a sensitive job has no item
+	if d.User == "" || d.Sensitive || (!unlessRead && len(d.Items) == 0) { // a sensitive job has no item
 		return nil
 	}
 	gone, err := h.obsoleteJobs(ctx, d, unlessRead)
@@ -248,8 +248,11 @@ func (c *Client) keepUnread(ctx context.Context, refs map[*unreadCall]uuid.UUID)
 			counts.add(call.Request.id.String(), strconv.Itoa(found[ref].Unread))
 		}
 	}
-	if err != nil || len(counts) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(counts) == 0 {
+		return nil, nil
 	}
 	var id uuid.UUID
 	var n int

@@ -33,7 +33,7 @@ returning true`
 func (f *fanOut) addVersion(ctx context.Context) error {
 	c := f.c
 	n := f.n
-	if !n.Replace || len(f.fresh) == 0 && len(f.known) > 0 {
+	if !n.Replace || (len(f.fresh) == 0 && len(f.known) > 0) {
 		return nil
 	}
 	if err := c.core.Store.LockGroup(ctx, f.q, f.group()); err != nil {
@@ -44,8 +44,11 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	version := []any{c.tenant, uuid.UUID(group[:16]).String(), hex.EncodeToString(key[:16])}
 	var newest time.Time
 	err := c.query(ctx, f.q, newestVersionSQL, version, []any{&f.outdated, &newest}, nil)
-	if err != nil || len(f.fresh) < len(f.known) { // a user's record may outlast the version
+	if err != nil {
 		return err
+	}
+	if len(f.fresh) < len(f.known) { // a user's record may outlast the version
+		return nil
 	}
 	due := latest(f.lastDue(), newest.Add(time.Microsecond))
 	err = c.query(ctx, f.q, addVersionSQL, append(version, due), []any{&f.replaces}, nil)

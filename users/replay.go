@@ -156,8 +156,11 @@ func (d directory) ReplayRemoval(ctx context.Context, k store.Contact, at time.T
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		changed = false
 		err := c.query(ctx, q, replayRemovalSQL, []any{c.tenant, k.Ref, k.Channel, k.Canonical, at}, []any{&changed}, nil)
-		if err != nil || !changed || k.Device {
+		if err != nil {
 			return err
+		}
+		if !changed || k.Device {
+			return nil
 		}
 		return c.core.Store.KeepOptOuts(ctx, q, []string{k.Canonical}, c.tenant)
 	})

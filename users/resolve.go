@@ -141,7 +141,7 @@ func (h *hooks) offersQuietHours(ctx context.Context, j *store.Claimed) (bool, e
 // needsPrepare spares most jobs the Prepare hook, which costs as much as the rest of the worker.
 func (h *hooks) needsPrepare(j *store.Claimed) bool {
 	return j.DigestSize > 0 || j.Templated || j.Packed || content.IsTemplate(j.Payload) ||
-		j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel))
+		(j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel)))
 }
 
 // beforeHook has the steps that come before the application's Prepare hook.

@@ -261,8 +261,11 @@ func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracte
 		jobs[isFallback] = append(jobs[isFallback], id)
 		return nil
 	})
-	if err != nil || len(jobs) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(jobs) == 0 {
+		return nil, nil
 	}
 	done.Cancelled, err = c.core.Store.Withdraw(ctx, q, jobs[false], notifyq.ReasonRetracted)
 	if err == nil && jobs[true] != nil { // retention may have deleted their primaries

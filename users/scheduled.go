@@ -76,8 +76,11 @@ func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID
 		due = append(due, item)
 		return nil
 	})
-	if err != nil || len(due) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(due) == 0 {
+		return nil
 	}
 	err = store.Atomically(ctx, q, nil, func(u *store.Unit) error { return c.showItems(ctx, u, refs, due) })
 	if store.IsReadOnly(err) {
@@ -118,8 +121,11 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 	if expired != nil {
 		err = c.exec(ctx, q, expireItemsSQL, expired.args()...)
 	}
-	if err != nil || rows == nil {
+	if err != nil {
 		return err
+	}
+	if rows == nil {
+		return nil
 	}
 	return c.exec(ctx, q, showItemsSQL, rows.args()...)
 }
@@ -132,7 +138,7 @@ select coalesce((select p.expire_after_seconds from @category_policies p where p
 // loadExpiry reads the policy's expiry, if the notice's inbox items or chosen digests need it.
 func (f *fanOut) loadExpiry(ctx context.Context) error {
 	via := f.category.via(Inbox)
-	if needed := via != nil && via.Expire || f.digests.timings != nil; !needed || !f.n.ExpiresAt.IsZero() {
+	if needed := (via != nil && via.Expire) || f.digests.timings != nil; !needed || !f.n.ExpiresAt.IsZero() {
 		return nil
 	}
 	var seconds int64

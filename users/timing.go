@@ -153,8 +153,11 @@ func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID)
 	t := offeredTiming{Timing: Timing{Frequencies: []FrequencyChoice{}}, zones: map[string]string{}}
 	categories, err := c.categories(ctx, q)
 	maps.DeleteFunc(categories, func(_ string, cat Category) bool { return !slices.ContainsFunc(cat.Via, Via.offersTiming) })
-	if err != nil || len(categories) == 0 {
+	if err != nil {
 		return t, err
+	}
+	if len(categories) == 0 {
+		return t, nil
 	}
 	t.categories = categories
 	var name, zone string
@@ -263,8 +266,11 @@ func (c *Client) changeTiming(ctx context.Context, q store.Querier, id string, c
 		return before, err
 	}
 	changes, err := before.check(change)
-	if err != nil || changes == nil {
+	if err != nil {
 		return before, err
+	}
+	if changes == nil {
+		return before, nil
 	}
 	if err := c.writeTimingEvents(ctx, q, id, ref, changes); err != nil {
 		return before, err
@@ -346,8 +352,11 @@ func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, re
 	if at != "" {
 		sql = replayTimingSQL
 	}
-	if err := c.query(ctx, q, sql, rows.args(c.tenant, ref, at), []any{&stored}, nil); err != nil || !stored {
+	if err := c.query(ctx, q, sql, rows.args(c.tenant, ref, at), []any{&stored}, nil); err != nil {
 		return false, err
+	}
+	if !stored {
+		return false, nil
 	}
 	return true, c.advanceWaitingJobs(ctx, q, id, ref, changes)
 }
@@ -399,7 +408,7 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 	args := []any{c.tenant, id, store.ChosenDigestKey, store.WaitsForCategory, policy.WaitUser, store.WaitsForFallback}
 	err = c.query(ctx, q, waitingForUserSQL, args, targets, func() error {
 		i := slices.IndexFunc(changes, func(ch timingChange) bool {
-			return waitsFor != "" && ch.category == "" || waitsFor == "" && ch.category == s.category && covers(ch.channel, s.channel)
+			return (waitsFor != "" && ch.category == "") || (waitsFor == "" && ch.category == s.category && covers(ch.channel, s.channel))
 		})
 		if i < 0 {
 			return nil
@@ -412,8 +421,11 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 		rows.add(job, waitsFor, due.UTC().Format(time.RFC3339Nano))
 		return nil
 	})
-	if err != nil || rows == nil {
+	if err != nil {
 		return err
+	}
+	if rows == nil {
+		return nil
 	}
 	return c.exec(ctx, q, advanceJobsSQL, rows.args()...)
 }

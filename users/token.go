@@ -59,7 +59,7 @@ func parseCredential(kind byte, text string) (cr credential, ok bool) {
 	}
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	end := len(raw) - signatureBytes
-	if err != nil || end < headBytes || raw[0] != kind || kind == kindToken && end != headBytes+8 {
+	if err != nil || end < headBytes || raw[0] != kind || (kind == kindToken && end != headBytes+8) {
 		return cr, false
 	}
 	return credential{raw[:end], raw[end:]}, true
@@ -142,7 +142,7 @@ func (c *Client) verify(ctx context.Context, cr credential) (u signer, err error
 		u, err = c.findSigner(ctx, q, signerByRefSQL, cr.ref())
 		return err
 	})
-	if err == nil && (!c.accepts(cr, u) || c.scoped && c.tenant != u.tenant) {
+	if err == nil && (!c.accepts(cr, u) || (c.scoped && c.tenant != u.tenant)) {
 		err = notifyq.ErrNotFound
 	}
 	return u, err

@@ -229,8 +229,11 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	if err == nil && imports {
 		declared, err = c.defaultPreferences(ctx, q, subject{})
 	}
-	if err != nil || len(rows) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(rows) == 0 {
+		return nil
 	}
 	ids := make([]string, len(rows))
 	for i, r := range rows {
@@ -266,7 +269,7 @@ func (all choices) unchangedBy(p Preference) bool {
 		return false
 	}
 	s := subject{strings.ToLower(p.Category), p.Channel}
-	return slices.ContainsFunc(all, func(ch choice) bool { return ch.subject == s && (p.Enabled || !ch.enabled && !ch.reset) })
+	return slices.ContainsFunc(all, func(ch choice) bool { return ch.subject == s && (p.Enabled || (!ch.enabled && !ch.reset)) })
 }
 
 // An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel or category, or of a past address.
@@ -317,8 +320,11 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	if err == nil && choices != nil {
 		err = c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant)...)
 	}
-	if err != nil || !created {
+	if err != nil {
 		return err
+	}
+	if !created {
+		return nil
 	}
 	return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
 }
@@ -420,8 +426,11 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 	if err == nil {
 		err = c.writeContactEvents(ctx, q, changes...)
 	}
-	if err != nil || removed == nil {
+	if err != nil {
 		return err
+	}
+	if removed == nil {
+		return nil
 	}
 	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removed[1], maxPastContacts)
 }

@@ -103,7 +103,7 @@ func readCurrencies() cldr.Currencies {
 		for _, entry := range entries {
 			for code, use := range entry {
 				ended := use["_to"]
-				if ended != "" && ended < endedSince || strings.Contains(noMinorUnits, code) {
+				if (ended != "" && ended < endedSince) || strings.Contains(noMinorUnits, code) {
 					continue
 				}
 				all.Codes = append(all.Codes, code)

@@ -33,8 +33,11 @@ func main() {
 			return nil
 		}
 		file, err := parser.ParseFile(positions, path, nil, parser.ParseComments)
-		if err != nil || ast.IsGenerated(file) {
+		if err != nil {
 			return err
+		}
+		if ast.IsGenerated(file) {
+			return nil
 		}
 		for node := range ast.Preorder(file) {
 			if advice := check(node); advice != "" {

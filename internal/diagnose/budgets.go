@@ -123,7 +123,7 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 func (a *budgetAlert) hasExcess() bool {
 	w := a.waiting
 	spent := w.Tenant == a.spender.Tenant && w.Category == a.spender.Category && w.Priority != priorityHigh
-	return w.Jobs > 0 && spent || int64(w.Jobs) > min(a.Budget.Daily/4, 1000)
+	return (w.Jobs > 0 && spent) || int64(w.Jobs) > min(a.Budget.Daily/4, 1000)
 }
 
 func sourceText(s store.JobSource) string {

@@ -47,8 +47,11 @@ type jobState struct {
 // to another tenant.
 func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause, error) {
 	situation, ok, err := r.Store.Situation(ctx, r.Pool, id, r.Tenant)
-	if err != nil || !ok {
+	if err != nil {
 		return nil, nil, err
+	}
+	if !ok {
+		return nil, nil, nil
 	}
 	s := &jobState{Situation: situation, withoutCaveat: ctx.Value(withoutCaveatKey{}) != nil}
 	if s.Job.Status == store.StatusPending {
@@ -128,8 +131,11 @@ func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
 	if err == nil {
 		s.budget, err = tenant.JobDelay(ctx, r.Store, r.Pool, own[store.AllTenants], job, 0)
 	}
-	if err != nil || job.Tenant == "" {
+	if err != nil {
 		return err
+	}
+	if job.Tenant == "" {
+		return nil
 	}
 	s.limits = cmp.Or(own[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(own[store.DefaultLimits])
 	if tenant.Metered(&s.limits, job.Channel) && s.due() {
@@ -347,7 +353,7 @@ func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 
 // waitsForCopies reports whether the job was postponed because its cc and bcc addresses did not fit into a quota.
 func (s *jobState) waitsForCopies() bool {
-	waits := s.Job.WaitsFor == store.WaitsForLargerQuota || s.Job.WaitsFor == store.WaitsForQuota && s.delay.Quota == nil
+	waits := s.Job.WaitsFor == store.WaitsForLargerQuota || (s.Job.WaitsFor == store.WaitsForQuota && s.delay.Quota == nil)
 	return waits && tenant.CountsCopies(&s.limits, s.Job.Channel)
 }
 
@@ -365,7 +371,7 @@ func (s *jobState) processingCode() CauseCode {
 			alive = alive || w.Alive
 		}
 	}
-	if known && !alive || !s.Job.LeasedUntil.After(s.Now) {
+	if (known && !alive) || !s.Job.LeasedUntil.After(s.Now) {
 		return CauseWorkerGone
 	}
 	return CauseDelivering

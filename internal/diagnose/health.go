@@ -146,7 +146,7 @@ func workerNames(names []string) string {
 
 // earliest ignores zero times.
 func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a
@@ -190,7 +190,7 @@ func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
 		p.Since = time.Time{}
 		p.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
 		p.Do = rescheduleAdvice
-	case s.tenant == nil && (!c.CircuitOpenedAt.IsZero() || workers.running > 0 && workers.circuits == workers.running):
+	case s.tenant == nil && (!c.CircuitOpenedAt.IsZero() || (workers.running > 0 && workers.circuits == workers.running)):
 		p.Code = ProblemCircuitOpen
 		p.Since = c.CircuitOpenedAt
 		p.Text = providerFailingText(name)
@@ -281,7 +281,7 @@ func (s *snapshot) limitProblems() (all []Problem) {
 		})
 	}
 	for _, w := range slices.SortedStableFunc(slices.Values(s.limitWaits), func(a, b tenant.Wait) int { return cmp.Compare(b.For, a.For) }) {
-		if w.For == 0 || w.For < s.LagWarning && !w.Paused || len(all) == maxLimitProblems {
+		if w.For == 0 || (w.For < s.LagWarning && !w.Paused) || len(all) == maxLimitProblems {
 			continue
 		}
 		p := Problem{Code: ProblemTenantLimited, Level: LevelWarning, Tenant: w.Tenant, Since: s.now.Add(-w.For)}
@@ -478,7 +478,7 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 	since := p.Since.UTC().Truncate(time.Second)
 	for _, f := range rows {
 		requeued := f.Redrivable && !f.EndedAt.Before(since)
-		ambiguous = ambiguous || f.Ambiguous && (requeued || !f.Covered)
+		ambiguous = ambiguous || (f.Ambiguous && (requeued || !f.Covered))
 		switch {
 		case requeued && f.Covered:
 			others++

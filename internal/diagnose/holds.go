@@ -58,12 +58,12 @@ func (h Hold) forTenant(tenant string) Hold {
 
 // holdsChannel reports whether h may affect the whole channel. Where tenants are not used, the empty tenant has all jobs.
 func holdsChannel(h *store.HoldRow) bool {
-	return h.Wide || h.Kind == store.ScopeProvider || h.Kind == store.ScopeTenant && h.Tenant == ""
+	return h.Wide || h.Kind == store.ScopeProvider || (h.Kind == store.ScopeTenant && h.Tenant == "")
 }
 
 // onSharedProvider reports whether h concerns whichever tenants use one of a route's providers.
 func onSharedProvider(h store.HoldRow) bool {
-	return onMissingProvider(h) || h.Provider != "" && (h.Kind == store.ScopeProvider || h.Kind == store.ScopeDestination)
+	return onMissingProvider(h) || (h.Provider != "" && (h.Kind == store.ScopeProvider || h.Kind == store.ScopeDestination))
 }
 
 // onMissingProvider reports whether h may concern only the jobs whose providers a route does not have. Like the circuit of a
@@ -80,8 +80,11 @@ func unusedBy(providers []string, h store.HoldRow) bool {
 // holds returns the current holds. A tenant does not get those of providers that it does not use.
 func (r Reader) holds(ctx context.Context) ([]store.HoldRow, error) {
 	holds, err := r.Store.Holds(ctx, r.Pool)
-	if err != nil || r.Tenant == nil {
+	if err != nil {
 		return holds, err
+	}
+	if r.Tenant == nil {
+		return holds, nil
 	}
 	providers := map[string][]string{}
 	for _, h := range holds {

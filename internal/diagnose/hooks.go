@@ -127,8 +127,11 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 		}
 		return f.Hooks() == 0 || missing != 0
 	})
-	if err != nil || len(partitions) == 0 {
+	if err != nil {
 		return waits, err
+	}
+	if len(partitions) == 0 {
+		return waits, nil
 	}
 	failed, err := r.Store.HookWaits(ctx, r.Pool, partitions[:min(len(partitions), maxHookPartitions)])
 	for _, f := range failed {

@@ -92,7 +92,7 @@ func (r *reputationRule) alarms(scopes []store.Reputation) (all []Problem) {
 		if w > 1 {
 			left -= counts[1]
 		}
-		if !high || left < r.least || scope.Sampled && p.Count < min(fewestSampled, scope.RecentComplaints) {
+		if !high || left < r.least || (scope.Sampled && p.Count < min(fewestSampled, scope.RecentComplaints)) {
 			continue
 		}
 		counts[w] += left

@@ -175,8 +175,11 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 	}
 	s.providers = l.providers[key]
 	s.budget, err = l.delay(ctx, store.AllTenants, l.limits[store.AllTenants], job)
-	if err != nil || job.Tenant == "" {
+	if err != nil {
 		return err
+	}
+	if job.Tenant == "" {
+		return nil
 	}
 	s.limits = cmp.Or(l.limits[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(l.limits[store.DefaultLimits])
 	s.delay, err = l.delay(ctx, job.Tenant, &s.limits, job)
@@ -219,8 +222,11 @@ func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 	}
 	l.turns++
 	at, ok, err := l.Store.Situation(ctx, l.Pool, job.ID, &job.Tenant)
-	if err != nil || !ok {
+	if err != nil {
 		return err
+	}
+	if !ok {
+		return nil
 	}
 	t, err := l.turnOf(ctx, &jobState{Situation: at})
 	if err != nil {

@@ -125,8 +125,11 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 			all = append(all, t.ItemsWarning)
 		}
 	}
-	if err != nil || t.Policy.Category == "" {
+	if err != nil {
 		return all, err
+	}
+	if t.Policy.Category == "" {
+		return all, nil
 	}
 	policies, err := r.Store.Policies(ctx, r.Pool, []store.PolicyKey{t.Policy, {Category: t.Policy.Category}}, true)
 	if i := slices.IndexFunc(policies, func(p store.Policy) bool { return p.Category != t.Policy.Category }); i >= 0 {
@@ -144,8 +147,11 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 	jobs := t.Exact
 	entry := t.Entry
 	served, err := r.Store.ServedChannels(ctx, r.Pool)
-	if err != nil || !slices.Contains(served, name) && slices.Contains(t.Channels, name) { // channelWarnings reports that
+	if err != nil {
 		return "", err
+	}
+	if !slices.Contains(served, name) && slices.Contains(t.Channels, name) { // channelWarnings reports that
+		return "", nil
 	}
 	for _, sub := range served {
 		if sub == name || !store.Covers(name, sub) {
@@ -254,8 +260,11 @@ func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err
 // userWarning names another tenant that has the user's jobs, if the given one has none.
 func (r Reader) userWarning(ctx context.Context, user store.UserKey) (string, error) {
 	found, err := r.Store.FindUsers(ctx, r.Pool, &user.Tenant, user.ID, 1)
-	if err != nil || len(found) > 0 {
+	if err != nil {
 		return "", err
+	}
+	if len(found) > 0 {
+		return "", nil
 	}
 	switch found, err = r.Store.FindUsers(ctx, r.Pool, nil, user.ID, 1); {
 	case len(found) == 0:
@@ -306,7 +315,7 @@ func channelWarnings(t Target, served []string) (all []string) {
 		warning := channelWarning(name, served)
 		sub := slices.IndexFunc(served, func(s string) bool { return store.Covers(name, s) })
 		switch {
-		case warning == "" || sub >= 0 && t.Covering:
+		case warning == "" || (sub >= 0 && t.Covering):
 		case sub >= 0:
 			all = append(all, fmt.Sprintf("No worker serves the channel %q. This does not cover its subchannels, such as %q.", name, served[sub]))
 		default:
@@ -466,5 +475,5 @@ func (l *channelList) decides(channel string) bool {
 		return false
 	}
 	age := time.Since(l.readAt)
-	return age < unservedFor || age < servedFor && slices.Contains(l.names, channel)
+	return age < unservedFor || (age < servedFor && slices.Contains(l.names, channel))
 }

@@ -48,7 +48,7 @@ func (b *lowerBound) lower(due time.Time) {
 
 // noteScan requests a search after a claim that used the lower bounds, or was slow from the beginning.
 func (c *claimer) noteScan(fullScan bool, took time.Duration, jobs int) {
-	if c.e.jobs.usesLowerBounds() || fullScan && took >= slowScan+time.Duration(jobs)*claimCost {
+	if c.e.jobs.usesLowerBounds() || (fullScan && took >= slowScan+time.Duration(jobs)*claimCost) {
 		signal(c.e.searchLowerBounds)
 	}
 }

@@ -221,7 +221,7 @@ func (cj *claimedJobs) cache(j *Job, found content.Set, began time.Time) {
 	m := &cj.memory[j.packed.class]
 	fits := m.free+p.manifest.Bytes > m.forHigh // a backlog always fills the budget, so allow the same excess as admits
 	for _, c := range p.contents {
-		if data := found[c.hash]; c.data != nil || fits && c.jobs > 1 && len(data) <= m.cacheCapacity {
+		if data := found[c.hash]; c.data != nil || (fits && c.jobs > 1 && len(data) <= m.cacheCapacity) {
 			cj.memory.setData(p.class, c, data)
 			c.seenAt = began
 		}

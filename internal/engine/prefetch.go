@@ -370,7 +370,7 @@ func (ch *channelState) tenantCapacity(tenant string, priority int, now time.Tim
 // hasLimitedTenant reports whether a priority has due jobs that their tenant's limits or a budget may delay.
 func (ch *channelState) hasLimitedTenant(priority int) bool {
 	for t := range ch.priorities[priority].partitions.tenants {
-		if limits := ch.limits.Of(t.name); limits != nil && limits.MayHold(ch.Channel) || ch.limits.Budgets(ch.Channel) != nil {
+		if limits := ch.limits.Of(t.name); (limits != nil && limits.MayHold(ch.Channel)) || ch.limits.Budgets(ch.Channel) != nil {
 			return true
 		}
 	}

@@ -83,9 +83,9 @@ func (e *Engine) prepare(jobs []*Job) {
 	}
 	for _, j := range ready {
 		j.prepared = true
-		if j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload) ||
-			e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed) ||
-			j.Category != "" && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
+		if (j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload)) ||
+			(e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed)) ||
+			(j.Category != "" && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload)) {
 			j.checkedAt = time.Time{} // the pre-send checks have not seen this payload
 		}
 	}

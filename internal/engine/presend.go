@@ -12,7 +12,7 @@ import (
 
 // needsCheck reports whether j must pass the pre-send checks, or pass them again, before it starts.
 func (j *Job) needsCheck(now time.Time) bool {
-	return j.resolutionOutdated(now) || j.verdictOutdated(now) && (j.rulesOutdated(now) || j.channel.checks.Apply(j.Claimed))
+	return j.resolutionOutdated(now) || (j.verdictOutdated(now) && (j.rulesOutdated(now) || j.channel.checks.Apply(j.Claimed)))
 }
 
 // verdictOutdated is always true after an unknown outcome, because a report can arrive at any moment.

@@ -22,7 +22,7 @@ func (p *Producer) isLimited(tenant string) (ok bool) {
 // checkLimits precedes an insert that would store nothing because its tenant has limits. If all jobs clearly fit, it does
 // not matter which of them are replays.
 func (b *Batch) checkLimits(ctx context.Context, tx store.Querier) error {
-	if len(b.jobs) == 0 || !b.p.isLimited(b.jobs[0].Tenant) || tx != nil && b.p.cfg.Store.InsertChecksLimits(b.jobs) {
+	if len(b.jobs) == 0 || !b.p.isLimited(b.jobs[0].Tenant) || (tx != nil && b.p.cfg.Store.InsertChecksLimits(b.jobs)) {
 		return nil
 	}
 	all := make([]int, len(b.jobs))

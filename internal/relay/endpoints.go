@@ -49,8 +49,11 @@ func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) 
 	ctx, cancel := p.r.call(ctx)
 	defer cancel()
 	stored, err := p.r.cfg.Store.RegisterEndpoints(ctx, p.r.cfg.Pool, []store.EndpointKey{info.key()})
-	if err != nil || len(stored) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(stored) == 0 {
+		return nil, nil
 	}
 	return p.add(info, stored[0]), nil
 }
@@ -224,8 +227,11 @@ func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 				return err
 			})
 		})
-		if err != nil || redriven == 0 {
+		if err != nil {
 			return err
+		}
+		if redriven == 0 {
+			return nil
 		}
 		p.r.log.Info("endpoint.held_events_are_back", "endpoint", name, "events", redriven)
 		p.r.Wake()

@@ -218,8 +218,11 @@ func (s *ConsoleSessions) Secret(ctx context.Context) (secret []byte, err error)
 		})
 	}
 	err = pipeline(ctx, s.pool, beginReadSQL, prelude{}, read)
-	if err != nil || secret != nil {
+	if err != nil {
 		return secret, err
+	}
+	if secret != nil {
+		return secret, nil
 	}
 	offered := make([]byte, 32)
 	_, _ = rand.Read(offered) // never fails

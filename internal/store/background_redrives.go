@@ -116,8 +116,11 @@ select ` + redriveColumns + `
 // RedriveByID returns a redrive started by owner, or by any tenant if owner is nil. ok is false if it does not exist.
 func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner *string) (r Redrive, ok bool, err error) {
 	found, err := collect(ctx, q, s.sql(redriveByIDSQL), []any{pgUUID(id), owner}, func(row pgx.CollectableRow) (Redrive, error) { return readRedrive(row) })
-	if err != nil || len(found) == 0 {
+	if err != nil {
 		return r, false, err
+	}
+	if len(found) == 0 {
+		return r, false, nil
 	}
 	return found[0], true, nil
 }
@@ -380,7 +383,7 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		missed = false
 	}
 	step.Ended = atEnd && !again
-	wait := again || blocked && step.Redriven == 0
+	wait := again || (blocked && step.Redriven == 0)
 	_, err = q.Exec(ctx, s.sql(saveRedriveProgressSQL), pgUUID(r.ID), step.Redriven, pgUUID(passed), missed, wait, next, step.Ended)
 	return err
 }

@@ -120,8 +120,11 @@ func acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
 	for {
 		conn, err := pool.Acquire(context.WithValue(ctx, checksOwnConn{}, true))
 		began := time.Now()
-		if err != nil || responds(ctx, conn.Conn()) {
+		if err != nil {
 			return conn, err
+		}
+		if responds(ctx, conn.Conn()) {
+			return conn, nil
 		}
 		releaseConn(ctx, conn)
 		if time.Since(began) > pingAfterIdle { // a timeout, rather than a reset or a cancellation
@@ -296,7 +299,7 @@ func explainReadOnly(ctx context.Context, conn *pgx.Conn, cause error) error {
 		return cause
 	}
 	age := time.Since(traitsOf(conn).since)
-	refused.stale = refused.standby && age > staleStandby || lifted && age > staleReadOnly
+	refused.stale = (refused.standby && age > staleStandby) || (lifted && age > staleReadOnly)
 	if refused.standby || refused.stale {
 		_ = conn.Close(ctx)
 	}

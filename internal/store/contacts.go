@@ -79,8 +79,11 @@ select k.canonical from unnest($2::text[]::uuid[]) u (ref)
 // for their current addresses too. Call it before deleting the users.
 func (s *Store) KeepPastOptOuts(ctx context.Context, q Querier, tenant string, refs ...string) error {
 	addresses, err := collect(ctx, q, s.sql(pastAddressesSQL), []any{tenant, refs}, pgx.RowTo[string])
-	if err != nil || len(addresses) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(addresses) == 0 {
+		return nil
 	}
 	slices.Sort(addresses)
 	return s.keepOptOuts(ctx, q, slices.Compact(addresses), &tenant, func(ref uuid.UUID, _ *Suppression) bool {
@@ -145,8 +148,11 @@ func (s *Store) keepOptOuts(
 		})
 		return err
 	})
-	if err != nil || len(owners) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(owners) == 0 {
+		return nil
 	}
 	entries, err := s.ReadSuppressions(ctx, q, addresses)
 	var refs, categories, channels, times []string
@@ -161,8 +167,11 @@ func (s *Store) keepOptOuts(
 			}
 		}
 	}
-	if err != nil || refs == nil {
+	if err != nil {
 		return err
+	}
+	if refs == nil {
+		return nil
 	}
 	return Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, discardRows)
 }

@@ -269,8 +269,11 @@ func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Clai
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(sensitivePayloadSQL), []any{pgUUID(job.ID)}, func(row pgx.CollectableRow) error { return row.Scan(&payload) })
 	})
-	if err != nil || (len(payload) == size && !content.HasReference(payload)) {
+	if err != nil {
 		return payload, err
+	}
+	if len(payload) == size && !content.HasReference(payload) {
+		return payload, nil
 	}
 	parsed, err := content.Parse(payload)
 	if err != nil {
@@ -356,8 +359,11 @@ func (s *Store) PruneContents(ctx context.Context, pool *pgxpool.Pool, after uui
 			return err
 		})
 	})
-	if err != nil || len(hashes) == 0 {
+	if err != nil {
 		return done, err
+	}
+	if len(hashes) == 0 {
+		return done, nil
 	}
 	err = InTx(ctx, pool, func(tx Querier) (err error) {
 		done.Deleted, err = s.deleteUnused(ctx, tx, hashes, false)

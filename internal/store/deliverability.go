@@ -349,8 +349,11 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 			return err
 		})
 	})
-	if err != nil || len(all) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(all) == 0 {
+		return nil, nil
 	}
 	entries := min(reputationReads/len(all), maxReputationReads) / 2
 	older := make([]DeliveryPage, len(all))
@@ -372,7 +375,7 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 		r := &all[i]
 		source := Source{Tenant: *r.Tenant, Channel: *r.Channel}
 		r.DeliveryCounts = older[i].Counts[source].Plus(newer[i].Counts[source])
-		r.Sampled = newer[i].More || older[i].More && r.Created.contains(older[i].Last.ID)
+		r.Sampled = newer[i].More || (older[i].More && r.Created.contains(older[i].Last.ID))
 	}
 	return all, nil
 }

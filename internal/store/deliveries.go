@@ -178,8 +178,11 @@ func (s *Store) ClaimDeliveries(ctx context.Context, pool *pgxpool.Pool, by Clai
 				return err
 			})
 	})
-	if err != nil || len(events) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(events) == 0 {
+		return nil, nil
 	}
 	endpoints, err := s.endpointsOfDeliveries(ctx, pool, events)
 	if err != nil {

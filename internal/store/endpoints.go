@@ -119,8 +119,11 @@ func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r Endpoi
 				return err
 			})
 	})
-	if err != nil || len(rows) == 0 {
+	if err != nil {
 		return Endpoint{}, false, err
+	}
+	if len(rows) == 0 {
+		return Endpoint{}, false, nil
 	}
 	return rows[0], true, nil
 }

@@ -200,8 +200,11 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 		maskedKeys = append(maskedKeys, e.note(key, recipient, recipientKey, user))
 		return id, err
 	})
-	if err != nil || len(ids) == 0 {
+	if err != nil {
 		return 0, last, err
+	}
+	if len(ids) == 0 {
+		return 0, last, nil
 	}
 	if _, err = q.Exec(ctx, s.sql(eraseHoldsOfJobsSQL), int16(ScopeRecipient), ids); err != nil {
 		return 0, last, err

@@ -210,7 +210,7 @@ func (s *Store) DecideFallbacks(ctx context.Context, pool *pgxpool.Pool, claimed
 		each(b, s.sql(primariesSQL), []any{uuids(claimed)}, func(row pgx.CollectableRow) (err error) {
 			id, primary, err := scanPrimary(row)
 			v := verdicts[id]
-			if v.Primaries == nil || primary.queued && !v.Primary.queued || primary.Untried && !v.Primary.Untried {
+			if v.Primaries == nil || (primary.queued && !v.Primary.queued) || (primary.Untried && !v.Primary.Untried) {
 				v.Primary = primary
 			}
 			v.Primaries = append(v.Primaries, primary.Claimed)

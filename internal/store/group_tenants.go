@@ -234,8 +234,11 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	if err == nil && action == CancelGroup {
 		items, err = s.DropScheduledItems(ctx, tx, GroupKey{Tenant: AllTenants, Name: name}, "")
 	}
-	if err != nil || steps == nil {
+	if err != nil {
 		return done, err
+	}
+	if steps == nil {
+		return done, nil
 	}
 	done, err = s.sweepTenants(ctx, tx, name, action, tenants)
 	done.Items = items

@@ -398,8 +398,11 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 		return p, err
 	}
 	err = lookUp(groupProgressSQL, denseFrom)
-	if err != nil || members < denseFrom {
+	if err != nil {
 		return p, err
+	}
+	if members < denseFrom {
+		return p, nil
 	}
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(mergedSQL)

@@ -142,8 +142,11 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	if j.LimitsChecked {
 		limits.Horizon = math.MaxInt64
 	}
-	if err != nil || limits.Fault(j) != 0 {
+	if err != nil {
 		return out, err
+	}
+	if limits.Fault(j) != 0 {
+		return out, nil
 	}
 	in.setTimes(j)
 	in.ID = FirstIDAt(in.CreatedAt)

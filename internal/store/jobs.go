@@ -236,8 +236,11 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 			return err
 		})
 	})
-	if err != nil || !ok {
+	if err != nil {
 		return nil, false, err
+	}
+	if !ok {
+		return nil, false, nil
 	}
 	isLastRedrive := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
 	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(done, isLastRedrive) {
@@ -350,8 +353,11 @@ type Revealed struct {
 // Reveal writes an audit record and returns the job, if it exists. Do not display the result until q has committed.
 func (s *Store) Reveal(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) ([]Revealed, error) {
 	tag, err := q.Exec(ctx, s.sql(auditRevealSQL), pgUUID(id), tenant, by.Actor, by.Reason)
-	if err != nil || tag.RowsAffected() == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if tag.RowsAffected() == 0 {
+		return nil, nil
 	}
 	return s.JobWithPayload(ctx, q, id)
 }

@@ -137,7 +137,7 @@ func (e ErrorFilter) like() string {
 		return ""
 	}
 	words := strings.FieldsFunc(cmp.Or(e.Kind, e.Contains), func(r rune) bool {
-		return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r)
+		return r > unicode.MaxASCII || (!unicode.IsLetter(r) && !unicode.IsDigit(r))
 	})
 	return "%" + strings.Join(words, "%") + "%"
 }
@@ -242,7 +242,7 @@ func (f Filter) indexScan() (w indexScan, exact bool) {
 	case f.Group != "":
 		w = jobsIn(group, tenant)
 		exact = f.Status == nil
-	case f.Status == nil, *f.Status == StatusSent && (hasName(f.Tenant) || f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil || f.byJobRow())):
+	case f.Status == nil, *f.Status == StatusSent && (hasName(f.Tenant) || (f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil || f.byJobRow()))):
 		w = jobsOf(f.Tenant, tenant)
 		exact = f.Status == nil
 	case *f.Status == StatusSent:
@@ -297,9 +297,9 @@ func (f Filter) candidate(w indexScan) string {
 // needsLookups reports whether candidate lacks one of f's conditions, so that every entry may cost three lookups.
 func (f Filter) needsLookups(w indexScan) bool {
 	if w.table == "@notifications" || f.byAddress {
-		return f.Status != nil || f.Error != ErrorFilter{} || f.ProviderID != "" || f.byAddress && f.byJobRow()
+		return f.Status != nil || f.Error != ErrorFilter{} || f.ProviderID != "" || (f.byAddress && f.byJobRow())
 	}
-	return w.table == "@notification_outcomes" && f.Channel != nil || f.byJobRow()
+	return (w.table == "@notification_outcomes" && f.Channel != nil) || f.byJobRow()
 }
 
 // List returns up to limit jobs older than before. Pass uuid.Max for the first page. It stops scanning after about the
@@ -332,7 +332,7 @@ func (s *Store) scan(ctx context.Context, pool *pgxpool.Pool, f Filter, before u
 		}
 		page.Jobs = append(page.Jobs, slices.DeleteFunc(next.Jobs, func(j Job) bool { return !f.matches(&j) })...)
 		page.Last, page.More = next.Last, next.More && !isOlder(next.Last, f.Created.start())
-		if time.Since(began) >= within || f.ProviderID != "" && len(page.Jobs) > 0 { // provider IDs rarely repeat
+		if time.Since(began) >= within || (f.ProviderID != "" && len(page.Jobs) > 0) { // provider IDs rarely repeat
 			break
 		}
 	}

@@ -114,7 +114,7 @@ func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter
 		copy(last[:10], f.ID[:])
 		all, err := s.readOptOuts(ctx, q, optOutsByIDSQL, []string{first.String(), last.String()}, f, before, math.MaxInt32)
 		return slices.DeleteFunc(all, func(e Suppression) bool {
-			return e.ID != f.ID || len(f.Addresses) > 0 && !slices.Contains(f.Addresses, e.Address)
+			return e.ID != f.ID || (len(f.Addresses) > 0 && !slices.Contains(f.Addresses, e.Address))
 		}), err
 	case len(f.Addresses) > 0:
 		st = optOutsByAddressSQL

@@ -289,8 +289,11 @@ func (s *Store) keepPurgedOptOuts(ctx context.Context, tx Querier, tenant string
 		return nil
 	}
 	refs, err := collect(ctx, tx, s.sql(next), []any{tenant, step.limit}, pgx.RowTo[string])
-	if err != nil || len(refs) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(refs) == 0 {
+		return nil
 	}
 	return keep(ctx, tx, tenant, slices.Compact(refs)...)
 }
@@ -335,8 +338,11 @@ var keepUnfinishedOwnersSQL = register(keepOwnersTemplate, "@notification_outcom
 // purgeJobs deletes up to limit jobs after an ID, and returns their number and the last ID.
 func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after uuid.UUID, limit int) (int, uuid.UUID, error) {
 	ids, err := collect(ctx, tx, s.sql(lockPurgedJobsSQL), []any{tenant, pgUUID(after), limit}, pgx.RowTo[pgtype.UUID])
-	if err != nil || len(ids) == 0 {
+	if err != nil {
 		return 0, after, err
+	}
+	if len(ids) == 0 {
+		return 0, after, nil
 	}
 	// Without its owner, a late complaint would suppress the address for all tenants.
 	for _, st := range []statement{keepUnfinishedOwnersSQL, keepOwnersSQL} {

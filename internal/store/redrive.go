@@ -210,8 +210,11 @@ func (s *Store) redriveScans(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk
 	for most := searchBatch; most <= remainingCap; most *= 10 {
 		for _, scans := range [][]redriveScan{own, ended} {
 			n, err := s.length(ctx, pool, bulk, scans, most)
-			if err != nil || n < most {
+			if err != nil {
 				return scans, err
+			}
+			if n < most {
+				return scans, nil
 			}
 		}
 	}
@@ -229,8 +232,11 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scan
 			return most, nil
 		}
 		total += n
-		if err != nil || total >= most {
+		if err != nil {
 			return total, err
+		}
+		if total >= most {
+			return total, nil
 		}
 	}
 	return total, nil

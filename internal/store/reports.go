@@ -281,8 +281,11 @@ var reportedPayloadSQL = register(`select ` + visiblePayloadSQL + ` from @notifi
 func (s *Store) ReportedPayload(ctx context.Context, tx Querier, job *ReportedJob) (payload []byte, err error) {
 	var packed bool
 	err = tx.QueryRow(ctx, s.sql(reportedPayloadSQL), pgUUID(job.ID)).Scan(&payload, &packed)
-	if err != nil || !packed {
+	if err != nil {
 		return payload, err
+	}
+	if !packed {
+		return payload, nil
 	}
 	payload, err = s.unpack(ctx, tx, job.Tenant, payload)
 	if errors.Is(err, content.ErrMissing) {

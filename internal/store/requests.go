@@ -296,8 +296,11 @@ func (s *Store) PublishRequestEvents(ctx context.Context, pool *pgxpool.Pool, af
 			return err
 		}
 		jobs, err := collect(ctx, tx, s.sql(takeFinishedSQL), []any{pgUUID(after), limit}, pgx.RowToStructByPos[finishedJob])
-		if err != nil || len(jobs) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(jobs) == 0 {
+			return nil
 		}
 		if last := jobs[len(jobs)-1]; last.More {
 			done.Next = last.ID

@@ -175,8 +175,11 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 		lock := &pgx.Batch{}
 		remove := &pgx.Batch{}
 		s.queueTakeOld(lock, after, keep, limit, &done, &ids)
-		if err := tx.SendBatch(ctx, lock).Close(); err != nil || len(ids) == 0 {
+		if err := tx.SendBatch(ctx, lock).Close(); err != nil {
 			return err
+		}
+		if len(ids) == 0 {
+			return nil
 		}
 		n, err := s.archive(ctx, tx, ids, take)
 		if err != nil {
@@ -392,8 +395,11 @@ func pruneFrom(ctx context.Context, pool *pgxpool.Pool, sql string, from time.Ti
 			return row.Scan(&deleted, timeScanner{&last})
 		})
 	})
-	if err != nil || deleted == 0 {
+	if err != nil {
 		return 0, from, err
+	}
+	if deleted == 0 {
+		return 0, from, nil
 	}
 	return deleted, last, nil
 }

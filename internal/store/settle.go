@@ -167,12 +167,18 @@ func (s *Store) Settle(ctx context.Context, tx Querier, jobs []Settlement) (prov
 		return nil, nil, nil
 	}
 	locked, err := collect(ctx, tx, s.sql(lockUnsettledSQL), settlementColumns.args(jobs), pgx.RowTo[uuid.UUID])
-	if err != nil || len(locked) == 0 {
+	if err != nil {
 		return nil, nil, err
 	}
+	if len(locked) == 0 {
+		return nil, nil, nil
+	}
 	proven, err = collect(ctx, tx, s.sql(proveSQL), []any{uuids(locked)}, pgx.RowTo[uuid.UUID])
-	if err != nil || len(proven) == 0 {
+	if err != nil {
 		return nil, nil, err
+	}
+	if len(proven) == 0 {
+		return nil, nil, nil
 	}
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(f Settlement) bool { return !slices.Contains(proven, f.ID) })
 	sent, err = collect(ctx, tx, s.sql(settleSQL), settlementColumns.args(jobs), pgx.RowTo[uuid.UUID])

@@ -88,8 +88,11 @@ const waitingForCategorySQL = `select q.id from @notification_queue q where ` + 
 // in quiet hours, and the claim would erase why it had waited.
 func (s *Store) markExpiredWaits(ctx context.Context, tx pgx.Tx) error {
 	waiting, err := collect(ctx, tx, s.expand(waitingForCategorySQL), nil, pgx.RowTo[uuid.UUID])
-	if err != nil || len(waiting) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(waiting) == 0 {
+		return nil
 	}
 
 	_, err = tx.Exec(ctx, s.sql(markExpiredSQL), uuids(waiting))

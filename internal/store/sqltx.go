@@ -149,8 +149,11 @@ func (q *sqlQuerier) text(arg any) (any, error) {
 		return raw, nil
 	}
 	text, err := q.types.Encode(0, pgtype.TextFormatCode, arg, []byte{})
-	if err != nil || text == nil {
+	if err != nil {
 		return nil, err
+	}
+	if text == nil {
+		return nil, nil
 	}
 	return string(text), nil
 }

@@ -84,7 +84,7 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 	var forTenants []DetailedEvent
 	for i := range entries {
 		e := suppressionEvent{Suppression: &entries[i], topic: topic}
-		if e.Erased || e.HashOnly || !e.Event && !e.Automatic {
+		if e.Erased || e.HashOnly || (!e.Event && !e.Automatic) {
 			continue
 		}
 		e.id = uuid.Must(uuid.NewV7())
@@ -108,8 +108,11 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 			})
 		}
 	}
-	if err := s.fanOutEvents(ctx, q, forTenants); err != nil || len(events) == 0 {
+	if err := s.fanOutEvents(ctx, q, forTenants); err != nil {
 		return err
+	}
+	if len(events) == 0 {
+		return nil
 	}
 	_, err := q.Exec(ctx, s.sql(suppressionEventsSQL), suppressionEventColumns.args(events)...)
 	return err

@@ -45,8 +45,11 @@ var (
 // Secret returns the schema's secret, and creates it on first use.
 func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 	k, err := s.ReadSecret(ctx, q)
-	if err != nil || k != (Secret{}) {
+	if err != nil {
 		return k, err
+	}
+	if k != (Secret{}) {
+		return k, nil
 	}
 	_, _ = rand.Read(k[:]) // never fails
 	if pool, ok := q.(*pgxpool.Pool); ok {

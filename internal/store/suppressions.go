@@ -311,8 +311,11 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 		s.secret.Store(&secret)
 		return s.SuppressionsOf(ctx, pool, addresses)
 	}
-	if err != nil || len(found) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(found) == 0 {
+		return nil, nil
 	}
 	byAddress := suppressionsByAddress(found, addresses, hashes)
 	return byAddress, s.findSpared(ctx, pool, byAddress)
@@ -324,8 +327,11 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 		return nil, nil
 	}
 	secret, err := s.ReadSecret(ctx, q)
-	if err != nil || secret == (Secret{}) {
+	if err != nil {
 		return nil, err
+	}
+	if secret == (Secret{}) {
+		return nil, nil
 	}
 	var found []Suppression
 	hashes := secret.hashes(addresses)
@@ -487,8 +493,11 @@ select {result} from gone s`
 // addresses, because the others may be millions.
 func (s *Store) RemoveSuppressions(ctx context.Context, q Querier, r Removal) (int, error) {
 	n, err := s.removeSuppressions(ctx, q, r)
-	if err != nil || len(r.Nationals) == 0 || n == 0 && r.Source != "" {
+	if err != nil {
 		return n, err
+	}
+	if len(r.Nationals) == 0 || (n == 0 && r.Source != "") {
+		return n, nil
 	}
 	r.Addresses = r.Nationals
 	r.Source = SourceNational
@@ -565,8 +574,11 @@ delete from @outbox_events e where e.recipient_key = any($1::text[]) and ($2::te
 // hash. With keepBounces, it reduces those to a hash too.
 func (s *Store) EraseSuppressions(ctx context.Context, q Querier, addresses []string, tenant *string, keepBounces bool) error {
 	secret, err := s.ReadSecret(ctx, q)
-	if err != nil || secret == (Secret{}) {
+	if err != nil {
 		return err
+	}
+	if secret == (Secret{}) {
+		return nil
 	}
 	return s.eraseHashes(ctx, q, secret.hashes(addresses), tenant, keepBounces)
 }
@@ -577,8 +589,11 @@ select s.address_hash from @suppressions s where s.job_id = any($1::uuid[]) and 
 // eraseSubscriptions erases the dead Web Push endpoints of jobs, which cannot be derived from their recipient.
 func (s *Store) eraseSubscriptions(ctx context.Context, q Querier, jobs []pgtype.UUID, e *Erasure) error {
 	hashes, err := collect(ctx, q, s.sql(suppressedByJobsSQL), []any{jobs}, pgx.RowTo[int64])
-	if err != nil || len(hashes) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(hashes) == 0 {
+		return nil
 	}
 	return s.eraseHashes(ctx, q, hashes, e.Tenant, e.ByUser)
 }

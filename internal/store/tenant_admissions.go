@@ -99,7 +99,7 @@ func (u *QuotaUse) Ample(now time.Time) bool { return !u.mayFill(DayOf(now), amp
 
 // needsFullRead reports whether the skipped rows could matter. Since is in the future if the server's clock was set back.
 func (u *QuotaUse) needsFullRead(now time.Time) bool {
-	return len(u.idle) > 0 && u.mayFill(DayOf(now), 0) || !u.Since.IsZero() && (!u.Ample(now) || now.Before(u.Since))
+	return (len(u.idle) > 0 && u.mayFill(DayOf(now), 0)) || (!u.Since.IsZero() && (!u.Ample(now) || now.Before(u.Since)))
 }
 
 // NextSince returns the Since for the next admission, after AdmitTenants has succeeded. Reservations are written under the

@@ -217,8 +217,11 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 		}
 	}
 	rooms, err := s.capRooms(ctx, tx, CapContentBytes, tenants)
-	if err != nil || len(rooms) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(rooms) == 0 {
+		return nil
 	}
 	stored := map[string]bool{}
 	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{distinct(hashes)}, byHash(stored)); err != nil {

@@ -69,8 +69,11 @@ const (
 // and ErrKeysNotGranted if the pool's role does not own the function.
 func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (found bool, err error) {
 	var owns bool
-	if err := pool.QueryRow(ctx, mayGrantKeysSQL, s.function, role).Scan(&found, &owns); err != nil || !found {
+	if err := pool.QueryRow(ctx, mayGrantKeysSQL, s.function, role).Scan(&found, &owns); err != nil {
 		return false, err
+	}
+	if !found {
+		return false, nil
 	}
 	if !owns {
 		return true, ErrKeysNotGranted

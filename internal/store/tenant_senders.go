@@ -43,8 +43,11 @@ func (s *Store) SetSenders(ctx context.Context, tx Querier, tenant string, sende
 // DeleteSenders deletes a tenant's list, if it has one, and writes an audit entry.
 func (s *Store) DeleteSenders(ctx context.Context, tx Querier, tenant string, by By) (found bool, err error) {
 	tag, err := tx.Exec(ctx, s.sql(deleteSendersSQL), tenant)
-	if err != nil || tag.RowsAffected() == 0 {
+	if err != nil {
 		return false, err
+	}
+	if tag.RowsAffected() == 0 {
+		return false, nil
 	}
 	_, err = tx.Exec(ctx, s.sql(auditSendersSQL), "delete_senders", tenant, by.Actor, by.Reason, 1)
 	return true, err

@@ -35,8 +35,11 @@ func (s *Store) Upkeep(ctx context.Context, pool *pgxpool.Pool, tenant *string, 
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 		b.Queue(s.sql(upkeepSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&u.Jobs, &u.Events, &u.AuditEntries, &readsKeys) })
 	})
-	if err != nil || !readsKeys {
+	if err != nil {
 		return u, err
+	}
+	if !readsKeys {
+		return u, nil
 	}
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 		each(b, s.sql(expiringKeysSQL), []any{tenant, micros(within), limit}, func(row pgx.CollectableRow) error {

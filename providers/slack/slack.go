@@ -171,7 +171,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 		if into := members[name]; into != nil {
 			_ = json.Unmarshal(value, into)
 		}
-		refused = refused || (name == "ok" || name == "success") && !ok
+		refused = refused || ((name == "ok" || name == "success") && !ok)
 		return nil
 	})
 	switch {

@@ -96,7 +96,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, api.Invalid("KeySID", "must be SK followed by 32 hexadecimal digits")
 	case cfg.From == "" || strings.TrimSpace(cfg.From) != cfg.From:
 		return nil, api.Invalid("From", "must be a phone number, short code, sender ID or messaging service SID")
-	case cfg.StatusURL != "" && (err != nil || status.Scheme != "https" && status.Scheme != "http" || status.Hostname() == ""):
+	case cfg.StatusURL != "" && (err != nil || (status.Scheme != "https" && status.Scheme != "http") || status.Hostname() == ""):
 		return nil, api.Invalid("StatusURL", "must be a URL that Twilio can reach")
 	}
 	api.Build = cfg.request

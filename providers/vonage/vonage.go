@@ -181,7 +181,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 	}
 	taken := 0
 	for _, part := range found.Messages {
-		if part.Status == "0" || part.Status == "" && part.ID != "" && part.Error == "" {
+		if part.Status == "0" || (part.Status == "" && part.ID != "" && part.Error == "") {
 			taken++
 		} else if code == "" {
 			code = part.Status.String()

@@ -9,8 +9,11 @@ import (
 // notifyq.ClientConfig.Validate for the Web Push channel.
 func CheckEndpoint(n notifyq.Notification) error {
 	m, err := parse(notifyq.Delivery{Payload: n.Payload})
-	if err != nil || m.endpoint != "" {
+	if err != nil {
 		return err
+	}
+	if m.endpoint != "" {
+		return nil
 	}
 	if _, rule := httpclient.Anywhere.SecureTarget(n.Recipient); rule != "" {
 		return &notifyq.InvalidError{Field: "Recipient", Rule: rule + ", because the subscription has no endpoint"}

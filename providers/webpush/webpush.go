@@ -119,7 +119,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, api.Invalid("Key", "must be a private VAPID key, 32 bytes in base64url")
 	}
 	subject, err := url.Parse(cfg.Subject)
-	if err != nil || strings.ContainsAny(cfg.Subject, " <>") || (subject.Scheme != "mailto" || !strings.Contains(subject.Opaque, "@")) && (subject.Scheme != "https" || subject.Host == "") {
+	if err != nil || strings.ContainsAny(cfg.Subject, " <>") || ((subject.Scheme != "mailto" || !strings.Contains(subject.Opaque, "@")) && (subject.Scheme != "https" || subject.Host == "")) {
 		return nil, api.Invalid("Subject", "must be a mailto: address or an https:// URL")
 	}
 	guard, err := api.Guard(cfg.AllowCIDRs, cfg.Transport, func(host string) bool { return inDomains(host, browserDomains) })

@@ -53,8 +53,11 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 		return keyRefusal("a key named " + a.name + " already exists: rotate it, or revoke it first")
 	}
 	key.ExpiresAt = expires
-	if err := k.hand(secret, &key); err != nil || a.tenant == "*" {
+	if err := k.hand(secret, &key); err != nil {
 		return err
+	}
+	if a.tenant == "*" {
+		return nil
 	}
 	// The key exists, so a failed check must not fail the command.
 	warnings, _ := diagnose.Reader{Store: k.queue, Pool: k.pool}.Warnings(ctx, diagnose.Target{Tenants: []string{a.tenant}})

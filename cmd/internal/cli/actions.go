@@ -84,8 +84,11 @@ func checkIDs(ids ...string) error {
 
 // approve obtains the reason and the confirmation for an irreversible change.
 func (s *session) approve(ctx context.Context, question string, reason *string, yes bool) error {
-	if err := s.needReason(ctx, reason); err != nil || yes {
+	if err := s.needReason(ctx, reason); err != nil {
 		return err
+	}
+	if yes {
+		return nil
 	}
 	return s.confirm(ctx, question)
 }
@@ -220,8 +223,11 @@ func (s *session) cancelPages(ctx context.Context, r cancelRequest) (total cance
 		_, err = s.post(ctx, "/notifications/cancel", r, &page)
 		total = cancelTotal{total.Count + page.Count, total.InboxItems + page.InboxItems, cmp.Or(total.Until, page.Until)}
 		r.Cursor = page.NextCursor
-		if err != nil || r.Cursor == "" {
+		if err != nil {
 			return total, err
+		}
+		if r.Cursor == "" {
+			return total, nil
 		}
 	}
 }

@@ -94,7 +94,7 @@ func budgetsCommand() command {
 				switch {
 				case len(args) == 0 && plain:
 					return s.listBudgets(ctx)
-				case len(args) != 2 || args[1] == "" || (args[0] != "set" || !given["daily"]) && (args[0] != "delete" || !plain):
+				case len(args) != 2 || args[1] == "" || ((args[0] != "set" || !given["daily"]) && (args[0] != "delete" || !plain)):
 					return usageError("expected set CHANNEL -daily NUMBER, or delete CHANNEL")
 				}
 				if err := s.needReason(ctx, reason); err != nil {
@@ -151,7 +151,7 @@ func (s *session) setBudget(ctx context.Context, channel string, b budgetRequest
 			return err
 		}
 		for _, old := range all {
-			if old.Channel == channel || b.Reserve == 0 && strings.EqualFold(old.Channel, channel) {
+			if old.Channel == channel || (b.Reserve == 0 && strings.EqualFold(old.Channel, channel)) {
 				b.Reserve = old.Reserve
 			}
 		}

@@ -53,7 +53,7 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 		return s.explainNotice(ctx, &f)
 	}
 	users, err := s.usersOf(ctx, &f)
-	if len(users) > 1 && (f.job == nil || users[0].ID == f.given && f.job.IdempotencyKey != f.given) {
+	if len(users) > 1 && (f.job == nil || (users[0].ID == f.given && f.job.IdempotencyKey != f.given)) {
 		several := severalUsers(f.given, users)
 		if noJob != nil {
 			several.error = &failure{exitNotFound, several.error.Error()}
@@ -107,8 +107,8 @@ func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err e
 func (f *found) isAbout(p *person.Profile) bool {
 	j, horizon := f.job, time.Now().Add(time.Minute) // a scheduled item has its due time, and clocks differ
 	newer := func(n person.NoticeRecord) bool { return n.At.After(j.CreatedAt.Time) && n.At.Before(horizon) }
-	return j == nil || j.IdempotencyKey != f.given && len(p.Notices) > 0 &&
-		(string(j.User) == p.User.ID && j.Tenant == p.User.Tenant || slices.ContainsFunc(p.Notices, newer))
+	return j == nil || (j.IdempotencyKey != f.given && len(p.Notices) > 0 &&
+		((string(j.User) == p.User.ID && j.Tenant == p.User.Tenant) || slices.ContainsFunc(p.Notices, newer)))
 }
 
 // explainUser keeps the latest job's members in its JSON, because scripts read them.

@@ -157,7 +157,7 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 			err = s.findBy(ctx, &f, filter{ProviderID: given})
 		}
 	}
-	if f.job != nil || err != nil && !hasStatus(err, http.StatusBadRequest) { // a 400 means that no job can match the term
+	if f.job != nil || (err != nil && !hasStatus(err, http.StatusBadRequest)) { // a 400 means that no job can match the term
 		return f, err
 	}
 	return f, &hinted{&failure{exitNotFound, "NOT FOUND: no job has the " + what + " " + given}, []string{

@@ -21,7 +21,7 @@ func sendersCommand() command {
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
-				if len(args) < 2 || args[1] == "" || args[0] != "set" && len(args) > 2 {
+				if len(args) < 2 || args[1] == "" || (args[0] != "set" && len(args) > 2) {
 					return usageError("expected an action and one tenant; only set takes senders")
 				}
 				err := s.senders(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason)

@@ -94,7 +94,7 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
 	load := func(path string, into any) json.RawMessage {
 		body, err := s.get(ctx, path, into)
 		var refused *apiError
-		d.tenant = d.tenant || errors.As(err, &refused) && refused.code == "tenant_key"
+		d.tenant = d.tenant || (errors.As(err, &refused) && refused.code == "tenant_key")
 		if err != nil && !hasStatus(err, http.StatusForbidden) {
 			s.warn("Could not load " + path + ": " + err.Error())
 		}

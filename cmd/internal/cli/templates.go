@@ -106,7 +106,7 @@ func (s *session) printFindings(dir string, findings []templates.Finding, strict
 		}
 	}
 	summary := fmt.Sprintf("%s has %s and %s", dir, count(counts[slog.LevelError], "error"), count(counts[slog.LevelWarn], "warning"))
-	if counts[slog.LevelError] > 0 || strict && counts[slog.LevelWarn] > 0 {
+	if counts[slog.LevelError] > 0 || (strict && counts[slog.LevelWarn] > 0) {
 		return errors.New(summary)
 	}
 	if !s.json {

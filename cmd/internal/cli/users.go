@@ -136,8 +136,11 @@ func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantCh
 			found = append(found, u)
 		}
 		cursor = page.NextCursor
-		if err != nil || cursor == "" || len(found) == limit {
+		if err != nil {
 			return found, cursor != "", err
+		}
+		if cursor == "" || len(found) == limit {
+			return found, cursor != "", nil
 		}
 	}
 }
@@ -238,8 +241,11 @@ func (s *session) profile(ctx context.Context, u userKey, limit int) (p person.P
 		_, err = s.get(ctx, u.path("explain", "cursor", p.NextCursor, "limit", strconv.Itoa(min(limit-len(p.Notices), 50))), &page)
 		page.Notices = slices.Insert(page.Notices, 0, p.Notices...)
 		p = page
-		if err != nil || p.NextCursor == "" || len(p.Notices) >= limit {
+		if err != nil {
 			return p, err
+		}
+		if p.NextCursor == "" || len(p.Notices) >= limit {
+			return p, nil
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 	}
 	action := "list"
 	switch {
-	case len(args) == 0 || len(args) == 1 && args[0] == action:
+	case len(args) == 0 || (len(args) == 1 && args[0] == action):
 	case actions[args[0]] == nil || args[0] == action:
 		return usageError("unexpected argument: %s", args[0])
 	case len(args) != 2 || args[1] == "":

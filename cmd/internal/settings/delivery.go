@@ -70,7 +70,7 @@ func (s Settings) FailoverOf(channel notifyq.Channel) []string {
 	if own := s.Own[channel].Provider; own != "" {
 		return strings.Split(own, ",")
 	}
-	if home := homeOf(s.Provider); s.Provider == "" || home != "" && home != channel {
+	if home := homeOf(s.Provider); s.Provider == "" || (home != "" && home != channel) {
 		return nil
 	}
 	return []string{s.Provider}

@@ -50,7 +50,7 @@ func (s *setting) parse(text string) error {
 // --env-file keeps the quotes of any value. Quotes around a role name may be SQL's instead.
 func (s *setting) cleans(text string) bool {
 	quoted := secrets.Trim(text) != secrets.Clean(text)
-	return s.secret || strings.HasPrefix(s.group, groupOf("")) || quoted && s.name != "DATABASE_GRANT_TO"
+	return s.secret || strings.HasPrefix(s.group, groupOf("")) || (quoted && s.name != "DATABASE_GRANT_TO")
 }
 
 // keptVerbatim marks a user-chosen secret, whose quotes may be part of it.

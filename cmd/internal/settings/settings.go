@@ -193,7 +193,7 @@ func (o Options) reads(group string) bool {
 	if o.Channel != "" {
 		return group != groupDatabase && group != groupHTTP && group != groupWebhook && group != groupReportSources
 	}
-	return o.Only == "" || string(o.Only) == group || o.Only == PartSchema && group == groupDatabase
+	return o.Only == "" || string(o.Only) == group || (o.Only == PartSchema && group == groupDatabase)
 }
 
 // delivers reports whether the process runs a worker.
@@ -235,7 +235,7 @@ func Load(environ []string, o Options) (Settings, error) {
 func (c *checker) read(rows []setting) {
 	for i := range rows {
 		row := &rows[i]
-		if !c.o.reads(row.group) || row.secret && !c.readFile(row.name) {
+		if !c.o.reads(row.group) || (row.secret && !c.readFile(row.name)) {
 			continue
 		}
 		text, set := c.given[row.name]

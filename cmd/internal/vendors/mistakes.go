@@ -218,7 +218,7 @@ func (r remedy) fits(err error) bool {
 	case r.permanent:
 		return notifyq.IsPermanent(err)
 	default: // outside a cloud, missing credentials look like an unreachable metadata service
-		return notifyq.IsMisconfigured(err) || r.codes == noCode && notifyq.IsUnavailable(err)
+		return notifyq.IsMisconfigured(err) || (r.codes == noCode && notifyq.IsUnavailable(err))
 	}
 }
 

@@ -44,4 +44,4 @@ func CheckName(name string) error {
 	return nil
 }
 
-func lowerOrDigit(r rune) bool { return r >= 'a' && r <= 'z' || r >= '0' && r <= '9' }
+func lowerOrDigit(r rune) bool { return (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') }

@@ -55,7 +55,7 @@ func Clarify(text, reader language.Tag) Clarification {
 	var found Clarification
 	for code, symbol := range For(text).Symbols {
 		looksLocal := slices.ContainsFunc(own, func(c string) bool { return looksAlike(currencies().Narrow[c], symbol) })
-		if !looksLocal || slices.Contains(own, code) || found.Code != "" && found.Code < code {
+		if !looksLocal || slices.Contains(own, code) || (found.Code != "" && found.Code < code) {
 			continue
 		}
 		clearer := named(root).Symbol(code)

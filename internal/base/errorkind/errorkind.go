@@ -69,7 +69,7 @@ func isVariable(word string, code bool) bool {
 		return true
 	}
 	number, status, two := strings.Cut(word, "-") // as in 550-5.1.1
-	known := isStatus(word) || code && isCode(number) && (!two || isStatus(status))
+	known := isStatus(word) || (code && isCode(number) && (!two || isStatus(status)))
 	return !known && strings.ContainsFunc(word, unicode.IsDigit)
 }
 

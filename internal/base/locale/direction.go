@@ -71,6 +71,6 @@ func Guess(text, likely string) (dir, tag string) {
 // MayBeRightToLeft is a fast test for text that has a right-to-left letter.
 func MayBeRightToLeft(text string) bool {
 	return strings.ContainsFunc(text, func(r rune) bool {
-		return 0x590 <= r && r < 0x900 || 0xfb1d <= r && r < 0xfe00 || 0xfe70 <= r && r < 0xfeff || 0x10d00 <= r && r < 0x10d40 || 0x1e900 <= r && r < 0x1e960
+		return (0x590 <= r && r < 0x900) || (0xfb1d <= r && r < 0xfe00) || (0xfe70 <= r && r < 0xfeff) || (0x10d00 <= r && r < 0x10d40) || (0x1e900 <= r && r < 0x1e960)
 	})
 }

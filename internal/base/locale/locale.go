@@ -40,7 +40,7 @@ func IsLanguage(suffix string) bool {
 	t, _ := Parse(code)
 	// Most words of three letters are the code of some language, so those must be in CLDR.
 	_, known := language.CompactIndex(t)
-	return t != language.Und && (len(code) == 2 || known && t.String() == code && code != "sms")
+	return t != language.Und && (len(code) == 2 || (known && t.String() == code && code != "sms"))
 }
 
 // Nearest returns the index of the nearest available language that a reader of wanted understands, or -1. Tags are in any
@@ -63,7 +63,7 @@ func Nearest(wanted string, available []string) int {
 		if spokenAs(tag) == spoken {
 			score += closeness(wanted, tag, score > 0) << 16
 		}
-		if score > bestScore || score == bestScore && best >= 0 && tag < normalize(available[best]) {
+		if score > bestScore || (score == bestScore && best >= 0 && tag < normalize(available[best])) {
 			best = i
 			bestScore = score
 		}

@@ -88,7 +88,7 @@ func (k Kind) compare(path string, old, next reflect.Value) (lost []string) {
 		for i := range old.NumField() {
 			lost = append(lost, k.compare(strings.TrimPrefix(path+"."+nameOf(old, i), "."), old.Field(i), next.Field(i))...)
 		}
-	case k == Changed || !old.IsZero() && (k == Replaced || next.IsZero()):
+	case k == Changed || (!old.IsZero() && (k == Replaced || next.IsZero())):
 		return []string{path + ": " + format(old)}
 	}
 	return lost

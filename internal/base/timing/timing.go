@@ -83,7 +83,7 @@ const (
 
 // Due reports whether the next claim should do a full scan. short means that the last batch was not full.
 func (f *FullLook) Due(now time.Time, short bool) bool {
-	if f.untested || !short && now.Sub(f.last) < fullLookEvery {
+	if f.untested || (!short && now.Sub(f.last) < fullLookEvery) {
 		return false
 	}
 	return !now.Before(f.Next())

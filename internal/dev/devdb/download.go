@@ -318,8 +318,11 @@ const publicMode = 0o755
 // publish lets every user read and execute the files under dir.
 func publish(dir string) error {
 	return filepath.WalkDir(dir, func(name string, d os.DirEntry, err error) error {
-		if err != nil || d.Type() == os.ModeSymlink {
+		if err != nil {
 			return err
+		}
+		if d.Type() == os.ModeSymlink {
+			return nil
 		}
 		return os.Chmod(name, publicMode)
 	})

@@ -80,11 +80,11 @@ func Letters(text string) string {
 func isClean(channel, recipient string) bool {
 	for i := range len(recipient) {
 		c := recipient[i]
-		if c <= ' ' || c > '~' || channel == sms && c != '+' && (c < '0' || c > '9') {
+		if c <= ' ' || c > '~' || (channel == sms && c != '+' && (c < '0' || c > '9')) {
 			return false
 		}
 	}
-	return channel != email || recipient == "" || recipient[0] != '@' && recipient[len(recipient)-1] != '@'
+	return channel != email || recipient == "" || (recipient[0] != '@' && recipient[len(recipient)-1] != '@')
 }
 
 // cleanEmail normalizes an address with an optional display name: Ann Lee <ann@example.com>. Text without an @ is a

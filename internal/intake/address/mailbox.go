@@ -54,7 +54,7 @@ func Email(recipient string) (string, error) {
 // isWord reports whether text is one or more letters, digits, non-ASCII characters or bytes from punctuation.
 func isWord(text, punctuation string) bool {
 	for _, c := range []byte(text) {
-		alphanumeric := 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9'
+		alphanumeric := ('a' <= c|0x20 && c|0x20 <= 'z') || ('0' <= c && c <= '9')
 		if !alphanumeric && c < utf8.RuneSelf && strings.IndexByte(punctuation, c) < 0 {
 			return false
 		}

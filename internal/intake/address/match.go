@@ -58,7 +58,7 @@ func Same(a, b string) bool {
 	if x, y := Number(a), Number(b); x != "" && y != "" {
 		return slices.Contains(Formats(x), y) || slices.Contains(Formats(y), x)
 	}
-	return a == b || Mailbox(a) != "" && Mailbox(a) == Mailbox(b)
+	return a == b || (Mailbox(a) != "" && Mailbox(a) == Mailbox(b))
 }
 
 // Formats returns the ways to write a result of Number, without separators. A national number has only one.

@@ -65,7 +65,7 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 func (r *Report) candidates(withID, inFlight []*store.SentMessage) []*store.SentMessage {
 	unique := len(r.ProviderID) >= uniqueIDBytes
 	jobs := slices.DeleteFunc(slices.Concat(withID, inFlight), func(m *store.SentMessage) bool {
-		return !r.allows(m.Tenant) || r.Channel != "" && !store.Covers(r.Channel, m.Channel) || !unique && r.contradicts(m)
+		return !r.allows(m.Tenant) || (r.Channel != "" && !store.Covers(r.Channel, m.Channel)) || (!unique && r.contradicts(m))
 	})
 	if unique {
 		jobs = prefer(jobs, func(m *store.SentMessage) bool { return !m.InFlight })
@@ -88,8 +88,8 @@ func (r *Report) isTo(m *store.SentMessage) bool {
 
 // contradicts reports whether the report names another mailbox or number. A recipient that is neither may be a user ID.
 func (r *Report) contradicts(m *store.SentMessage) bool {
-	toPhone := strings.HasPrefix(m.Recipient, "+") || m.Channel == "SMS" && address.IsNational(m.Recipient)
-	alike := strings.Contains(r.Address, "@") && strings.Contains(m.Recipient, "@") || strings.HasPrefix(r.Address, "+") && toPhone
+	toPhone := strings.HasPrefix(m.Recipient, "+") || (m.Channel == "SMS" && address.IsNational(m.Recipient))
+	alike := (strings.Contains(r.Address, "@") && strings.Contains(m.Recipient, "@")) || (strings.HasPrefix(r.Address, "+") && toPhone)
 	return alike && !r.isTo(m)
 }
 
@@ -167,7 +167,7 @@ func (b *batch) attach(ctx context.Context) error {
 // attach links the report to its job and owner, which may be nil.
 func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 	forgeable := job == nil || job.Erased || r.Address == "" || effects[r.Kind].lifts != ""
-	if !r.Authenticated && forgeable || owner != nil && !r.allows(owner.Tenant) {
+	if (!r.Authenticated && forgeable) || (owner != nil && !r.allows(owner.Tenant)) {
 		r.Result = Ignored
 		return
 	}
@@ -208,7 +208,7 @@ func (r *Report) resolveAddress(job *store.ReportedJob) {
 		if r.Address == "" && r.International != nil {
 			r.Address = r.International(job.Channel, job.Recipient)
 		}
-		if r.Address == "" || r.Address != recipient && address.Same(r.Address, job.Recipient) {
+		if r.Address == "" || (r.Address != recipient && address.Same(r.Address, job.Recipient)) {
 			r.Address = cmp.Or(r.Address, recipient)
 			r.national = recipient
 			return

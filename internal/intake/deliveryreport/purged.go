@@ -31,7 +31,7 @@ func (b *batch) markPurged(ctx context.Context) error {
 		returned := !p.Running() && data[p.Tenant]&store.HasJobs != 0
 		for _, r := range b.reports {
 			if r.job == nil && r.tenant() != nil && *r.tenant() == p.Tenant {
-				r.purged = !returned || r.owner != nil && !r.owner.FinishedAt.IsZero() && r.owner.FinishedAt.Before(p.FinishedAt)
+				r.purged = !returned || (r.owner != nil && !r.owner.FinishedAt.IsZero() && r.owner.FinishedAt.Before(p.FinishedAt))
 			}
 		}
 	}

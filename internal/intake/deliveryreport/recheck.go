@@ -122,8 +122,11 @@ func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 		}
 		return b.conclude(ctx) // last, because it can ask for another recheck
 	})
-	if err != nil || len(matched) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(matched) == 0 {
+		return nil
 	}
 	return store.InTx(ctx, c.Pool, func(tx store.Querier) error {
 		if err := Record(ctx, c.Store, tx, matched); err != nil {

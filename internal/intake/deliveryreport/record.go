@@ -142,7 +142,7 @@ func (b *batch) insert(ctx context.Context) error {
 func (b *batch) countBounces(ctx context.Context) error {
 	counts := make(map[store.Source]store.BounceCounts)
 	for _, r := range b.reports {
-		if r.job == nil || r.copy || r.Result != Stored || r.Kind != bounced && r.Kind != complained {
+		if r.job == nil || r.copy || r.Result != Stored || (r.Kind != bounced && r.Kind != complained) {
 			continue
 		}
 		source := store.Source{

@@ -19,7 +19,7 @@ func (b *batch) suppress(ctx context.Context) error {
 	}
 	var entries, superseded []store.Suppression
 	for _, r := range reports {
-		if r.Address == "" || r.Channel == "" || (r.job == nil || r.copy) && !r.hasValidAddress() {
+		if r.Address == "" || r.Channel == "" || ((r.job == nil || r.copy) && !r.hasValidAddress()) {
 			continue
 		}
 		if reason := effects[r.Kind].lifts; reason != "" {
@@ -76,8 +76,11 @@ func (b *batch) reason(ctx context.Context, r *Report) (string, error) {
 		return store.SuppressInvalid, nil
 	case r.Kind == softBounced && r.Authenticated && r.job != nil && !r.copy:
 		history, err := b.store.RecipientReports(ctx, b.tx, r.job)
-		if err != nil || !keepsFailing(history) {
+		if err != nil {
 			return "", err
+		}
+		if !keepsFailing(history) {
+			return "", nil
 		}
 		return store.SuppressBounce, nil
 	}
@@ -126,7 +129,7 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 		CreatedAt: r.At,
 		Automatic: true,
 		Event:     r.Events,
-		Erased:    r.purged || r.job != nil && r.job.Erased,
+		Erased:    r.purged || (r.job != nil && r.job.Erased),
 	}
 	if e.Undeliverable() && r.SuppressFor > 0 {
 		e.ExpiresAt = r.ReceivedAt.Add(r.SuppressFor)
@@ -209,7 +212,7 @@ func (b *batch) withoutReversed(ctx context.Context) ([]*Report, error) {
 
 func (r *Report) reversedBy(other store.Report) bool {
 	tenant := r.tenant()
-	covers := other.Tenant == nil || tenant != nil && *tenant == *other.Tenant
+	covers := other.Tenant == nil || (tenant != nil && *tenant == *other.Tenant)
 	return covers && other.Kind == effects[r.Kind].opposite && other.Channel == r.Channel && source(&other) == source(&r.Report) &&
 		cmp.Or(other.At.Compare(r.At), other.ReceivedAt.Compare(r.ReceivedAt)) > 0
 }

@@ -38,7 +38,7 @@ func (p *Shared) Responds(ctx context.Context, s *store.Store, pool *pgxpool.Poo
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 		defer cancel()
 		err := s.Probe(ctx, pool)
-		p.at, p.responds = time.Now(), err == nil || store.Code(err) != "" && !store.IsTransientState(store.Code(err)) // such as read-only
+		p.at, p.responds = time.Now(), err == nil || (store.Code(err) != "" && !store.IsTransientState(store.Code(err))) // such as read-only
 	}
 	return p.responds
 }

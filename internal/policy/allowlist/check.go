@@ -128,7 +128,7 @@ func (m matcher) allows(text string) bool {
 	if number != "" && (m.list.hasPrefix(excluded, number) || m.list.hasPrefix(excluded, m.WithoutTrunk(number))) {
 		return false
 	}
-	return number != "" && m.list.allows(number, false) || !strings.HasPrefix(text, "+") && m.list.allows(text, false)
+	return (number != "" && m.list.allows(number, false)) || (!strings.HasPrefix(text, "+") && m.list.allows(text, false))
 }
 
 // number returns text in E.164, or "". It never guesses a country: a Chinese national number starts with 1.
@@ -186,7 +186,7 @@ func (m matcher) allowsAll(value []byte, strict bool, depth int) bool {
 		ok = ok && m.allowsAll(element, strict, depth+1)
 	}
 	for name, member := range strictjson.Members(value) {
-		ok = ok && (name == "name" || m.allowsText(name, false) && m.allowsAll(member, false, depth+1))
+		ok = ok && (name == "name" || (m.allowsText(name, false) && m.allowsAll(member, false, depth+1)))
 	}
 	return ok
 }

@@ -66,7 +66,7 @@ func Parse(entries []string, mailbox Mailbox) (List, error) {
 // parseEntry returns nil for an invalid entry.
 func parseEntry(entry string, mailbox Mailbox) []rule {
 	switch m := numberEntry.FindStringSubmatch(separators.Replace(entry)); {
-	case entry == "" || len(entry) > maxEntryBytes || entry[0] == '-' && strings.ContainsAny(entry, "+@"): // meant as an exclusion
+	case entry == "" || len(entry) > maxEntryBytes || (entry[0] == '-' && strings.ContainsAny(entry, "+@")): // meant as an exclusion
 		return nil
 	case m == nil:
 	case m[1] != "":
@@ -97,9 +97,9 @@ func parseEntry(entry string, mailbox Mailbox) []rule {
 func (l List) allows(recipient string, isMailbox bool) bool {
 	found := l[rule{exact, recipient}]
 	if local, host, _ := strings.Cut(recipient, "@"); isMailbox {
-		return found || l[rule{domain, host}] && !strings.ContainsAny(local, "%!") // some servers relay these to another domain
+		return found || (l[rule{domain, host}] && !strings.ContainsAny(local, "%!")) // some servers relay these to another domain
 	}
-	return found || e164.MatchString(recipient) && l.hasPrefix(prefix, recipient)
+	return found || (e164.MatchString(recipient) && l.hasPrefix(prefix, recipient))
 }
 
 func (l List) hasPrefix(kind, number string) bool {

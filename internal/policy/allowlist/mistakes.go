@@ -75,7 +75,7 @@ func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds)
 	for _, entry := range entries {
 		entry = strings.TrimSpace(entry)
 		r.listed |= r.kindsOf(entry)
-		r.hasShortIDs = r.hasShortIDs || shortNumber.MatchString(entry) && !callingCode.MatchString(entry)
+		r.hasShortIDs = r.hasShortIDs || (shortNumber.MatchString(entry) && !callingCode.MatchString(entry))
 	}
 	var mistakes []string
 	for _, entry := range entries {
@@ -155,5 +155,5 @@ func (r review) meansNumber(id string) bool {
 	case likeCountry.MatchString(id), callingCode.MatchString(id) && !r.hasShortIDs:
 		return true
 	}
-	return r.listed&Numbers == 0 && (international.MatchString(id) || hasNoLetter && !r.hasIDChannel)
+	return r.listed&Numbers == 0 && (international.MatchString(id) || (hasNoLetter && !r.hasIDChannel))
 }

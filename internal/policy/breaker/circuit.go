@@ -275,7 +275,7 @@ func (b *Breaker) open(s *scopeState, c *Call, f *Failure) {
 	k.openedAt = c.Ended
 	k.waitEnd = time.Time{}
 	k.ramp = ramp{}
-	k.wide = s.Kind == store.ScopeProvider || (f.Scope == 0 || f.Scope == store.ScopeProvider) && !b.successes.latest.After(k.failures.since)
+	k.wide = s.Kind == store.ScopeProvider || ((f.Scope == 0 || f.Scope == store.ScopeProvider) && !b.successes.latest.After(k.failures.since))
 	k.wide = k.wide && !b.cfg.Partial
 	k.sharing = sharing{aloneUntil: k.aloneUntil, probedAt: c.Ended, probeAt: c.Ended.Add(b.probeEvery())}
 	b.extend(s, c, f)

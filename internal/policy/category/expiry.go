@@ -25,12 +25,15 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 	policies, err := c.policies(ctx, jobs)
 	var ids, stale []uuid.UUID
 	for _, j := range jobs {
-		if p := policies[Key(j.Tenant, j.Category)].policy; j.ExpiresByPolicy || p != nil && p.ExpireAfterSeconds > 0 {
+		if p := policies[Key(j.Tenant, j.Category)].policy; j.ExpiresByPolicy || (p != nil && p.ExpireAfterSeconds > 0) {
 			ids = append(ids, j.ID)
 		}
 	}
-	if err != nil || ids == nil {
+	if err != nil {
 		return err
+	}
+	if ids == nil {
+		return nil
 	}
 	expiries, err := c.Store.Expiries(ctx, c.Pool, ids)
 	if err != nil {

@@ -59,7 +59,7 @@ func Covers(general, channel string) bool {
 // selects reports whether a rule for a channel applies to a job. A user's category and preferences cover subchannels, so its
 // policy does too. Other jobs need the exact name, as in 0.3.0.
 func selects(channel string, j *store.Claimed) bool {
-	return channel == "" || channel == j.Channel || j.User != "" && Covers(channel, j.Channel)
+	return channel == "" || channel == j.Channel || (j.User != "" && Covers(channel, j.Channel))
 }
 
 // skippedRules returns a warning if p has quiet hours or limits for j's parent channel, but none of that kind for j.
@@ -68,8 +68,8 @@ func (p *Policy) skippedRules(j *store.Claimed) string {
 		return ""
 	}
 	periods, limits := p.rulesFor(j)
-	if periods == nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return Covers(q.Channel, j.Channel) }) ||
-		limits == nil && slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool { return Covers(l.Channel, j.Channel) }) {
+	if (periods == nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return Covers(q.Channel, j.Channel) })) ||
+		(limits == nil && slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool { return Covers(l.Channel, j.Channel) })) {
 		return "the policy's rules for the parent channel did not apply, because the job has no user: add them for " + j.Channel
 	}
 	return ""

@@ -110,8 +110,11 @@ func (c Check) tryClose(ctx context.Context, batch []*window) error {
 		if err == nil {
 			open, err = c.admit(ctx, tx, open)
 		}
-		if err != nil || len(open) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(open) == 0 {
+			return nil
 		}
 		if err := c.lockItems(ctx, tx, open); err != nil {
 			return err

@@ -170,8 +170,11 @@ func endpointOf(payload []byte) string {
 
 func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestItem) (err error) {
 	job.Payload, err = render(b, items)
-	if err != nil || len(job.Payload) <= packAbove {
+	if err != nil {
 		return err
+	}
+	if len(job.Payload) <= packAbove {
+		return nil
 	}
 	parsed, err := content.Parse(job.Payload)
 	if err == nil {

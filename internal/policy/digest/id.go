@@ -123,7 +123,7 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 	switch {
 	case len(due) >= size && bytes.Equal(tailOf(due[:size]...), id[8:]):
 		return due[:size]
-	case len(unpaused) < size || len(unpaused) == size && bytes.Equal(tailOf(unpaused...), id[8:]):
+	case len(unpaused) < size || (len(unpaused) == size && bytes.Equal(tailOf(unpaused...), id[8:])):
 		return append(unpaused, oldest.Item)
 	}
 	return []uuid.UUID{oldest.Item}
@@ -133,8 +133,11 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 // any other digest waiting.
 func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, b store.DigestBucket, ids []uuid.UUID, onlyAtMostOnce bool) error {
 	items, err := s.LockDigestItems(ctx, tx, ids)
-	if err != nil || len(items) == 0 || onlyAtMostOnce && !newJob(b, items).Park {
+	if err != nil {
 		return err
+	}
+	if len(items) == 0 || (onlyAtMostOnce && !newJob(b, items).Park) {
+		return nil
 	}
 	stored, err := s.LockReplayedJobs(ctx, tx, []uuid.UUID{id})
 	if err == nil && len(stored) == 0 {

@@ -100,7 +100,7 @@ func Attachments(lists [][]byte) (files [][]byte, n int) {
 			}
 			m := membersOf(file)
 			id := strings.TrimPrefix(strings.Trim(cmp.Or(m.line("contentId"), m.line("content_id"), m.line("cid")), "<>"), "cid:")
-			if len(files) >= maxAttachments || id != "" && ids[id] {
+			if len(files) >= maxAttachments || (id != "" && ids[id]) {
 				n = min(n, max(i, 1))
 			}
 			files = append(files, file)

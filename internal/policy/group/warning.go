@@ -81,13 +81,19 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 		}
 	}
 	m.found = m.HasJobs
-	if err != nil || m.found {
+	if err != nil {
 		return m, err
+	}
+	if m.found {
+		return m, nil
 	}
 	items, err := s.CountWaitingItems(ctx, q, store.ItemFilter{GroupKey: t.GroupKey}, 1)
 	m.found = items > 0
-	if err != nil || m.found {
+	if err != nil {
 		return m, err
+	}
+	if m.found {
+		return m, nil
 	}
 	scope := t.GroupKey
 	if t.SeesAll {

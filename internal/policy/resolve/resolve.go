@@ -379,7 +379,7 @@ func (c *Check) resultOf(t *Target) presend.Resolution {
 // canMove keeps a code from verifying another address, and a delivery key from naming two recipients. A fallback that has not
 // started has had no call, even if its claim was lost.
 func canMove(j *store.Claimed) bool {
-	return !j.Sensitive && (!j.Provable && !j.Recovered || j.FallbackFor != uuid.Nil && !j.FallbackStarted)
+	return !j.Sensitive && ((!j.Provable && !j.Recovered) || (j.FallbackFor != uuid.Nil && !j.FallbackStarted))
 }
 
 // Unrendered returns the verdict on a job whose payload is still a template after Prepare. Another worker may render it.

@@ -131,7 +131,7 @@ func Decide(state *store.TenantState, requests []Request, random float64) (chang
 				covering = append(covering, quotas[key])
 			}
 		}
-		if b := buckets[r.Tenant]; r.Early && (b != nil && !b.ample() || slices.ContainsFunc(covering, func(q *quota) bool { return !q.ample })) {
+		if b := buckets[r.Tenant]; r.Early && ((b != nil && !b.ample()) || slices.ContainsFunc(covering, func(q *quota) bool { return !q.ample })) {
 			r.RetryAt = state.Now
 		} else {
 			r.decide(b, covering, random)

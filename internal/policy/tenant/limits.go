@@ -151,8 +151,8 @@ func (ls *Limits) hold(limits *store.TenantLimits, s scope, until time.Time) {
 func (ls *Limits) Held(tenant, channel string, priority int16, now time.Time) bool {
 	e := ls.entry(tenant)
 	b := ls.budgets()
-	return e != nil && (e.Paused() || e.held(scope{"", priority, ""}, now) || e.held(scope{channel, priority, ""}, now)) ||
-		b != nil && (b.held(scope{channel, priority, store.AllTenants}, now) || b.held(scope{channel, priority, tenant}, now))
+	return (e != nil && (e.Paused() || e.held(scope{"", priority, ""}, now) || e.held(scope{channel, priority, ""}, now))) ||
+		(b != nil && (b.held(scope{channel, priority, store.AllTenants}, now) || b.held(scope{channel, priority, tenant}, now)))
 }
 
 func (e *entry) held(s scope, now time.Time) bool {

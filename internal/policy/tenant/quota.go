@@ -198,7 +198,7 @@ func (q *quota) markIdle() {
 
 // refuse returns when to try again for a job that does not fit into p.
 func (q *quota) refuse(r *Request, p *Period) time.Time {
-	if p.Sent >= p.Limit || !r.High && p.Sent >= p.Limit-p.HighOnly && !q.hasOrdinaryHolder(p) {
+	if p.Sent >= p.Limit || (!r.High && p.Sent >= p.Limit-p.HighOnly && !q.hasOrdinaryHolder(p)) {
 		return p.End
 	}
 	if q.refused.IsZero() || r.NextAttemptAt.Before(q.refused) {

@@ -82,8 +82,11 @@ func connectLike(pool *pgxpool.Pool) func(ctx context.Context) (*pgx.Conn, error
 			return &pgconn.DeadlineContextWatcherHandler{Conn: conn.Conn()}
 		}
 		conn, err := pgx.ConnectConfig(ctx, c)
-		if err != nil || cfg.AfterConnect == nil {
+		if err != nil {
 			return conn, err
+		}
+		if cfg.AfterConnect == nil {
+			return conn, nil
 		}
 		if err := cfg.AfterConnect(ctx, conn); err != nil {
 			_ = conn.Close(ctx)

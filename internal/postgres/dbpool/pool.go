@@ -127,7 +127,7 @@ func RetryConflicts(ctx context.Context, do func() error) (err error) {
 	const tries = 5
 	for try := range tries {
 		err = do()
-		again := store.MayRepeat(err) || try == 0 && store.NewConnectionMayWrite(err)
+		again := store.MayRepeat(err) || (try == 0 && store.NewConnectionMayWrite(err))
 		if !again || ctx.Err() != nil {
 			return err
 		}

@@ -97,7 +97,7 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 	slow := false
 	if !unavailable {
 		complete, err := r.try(ctx, limit, standby, ask)
-		if err == nil && complete || ctx.Err() != nil {
+		if (err == nil && complete) || ctx.Err() != nil {
 			return err
 		}
 		slow = isSlow(err)
@@ -110,7 +110,7 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 	if errors.As(err, &unreachable) {
 		limit = max(limit, withoutPrimary)
 	}
-	if unavailable || slow && unreachable != nil {
+	if unavailable || (slow && unreachable != nil) {
 		if complete, failed := r.try(ctx, limit, standby, ask); failed == nil && complete {
 			return nil
 		}

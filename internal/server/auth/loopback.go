@@ -32,7 +32,7 @@ func RequireLoopback(r *http.Request) error {
 // isLoopback rejects IPv6 zones, which can contain any text, including a domain name.
 func isLoopback(host string) bool {
 	addr, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || err == nil && addr.Zone() == "" && addr.Unmap().IsLoopback()
+	return strings.EqualFold(host, "localhost") || (err == nil && addr.Zone() == "" && addr.Unmap().IsLoopback())
 }
 
 // isLabel reports whether host is a single DNS label. It rejects IP addresses and dots, including non-ASCII dots.

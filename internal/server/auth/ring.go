@@ -72,7 +72,7 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 		known, err = r.at(ctx, refreshPause)
 		key, found = known.find(presented)
 	}
-	if !found && err != nil && (known == nil || known.Ever && presented != "") {
+	if !found && err != nil && (known == nil || (known.Ever && presented != "")) {
 		r.awaitAfter(ctx, earlier)
 		r.mu.Lock()
 		known, err = r.cached(0)
@@ -141,7 +141,7 @@ func (k *Known) find(presented string) (Key, bool) {
 		return Key{}, false
 	}
 	key, found := Find(k.Keys, presented)
-	if !found || !key.until.IsZero() && !time.Now().Before(key.until) {
+	if !found || (!key.until.IsZero() && !time.Now().Before(key.until)) {
 		return Key{}, false
 	}
 	return key, true

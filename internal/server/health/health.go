@@ -155,7 +155,7 @@ func (c *Checker) logChange(s state) {
 	defer c.mu.Unlock()
 	now := strings.Join(append(slices.Clone(s.failing), s.impaired...), ",")
 	starting := !c.known && now == CheckLoops // expected before the worker's first poll
-	if c.draining.Load() || starting || c.known && now == c.failing {
+	if c.draining.Load() || starting || (c.known && now == c.failing) {
 		return
 	}
 	c.known = true

@@ -36,7 +36,7 @@ func withPromptEnd(next http.Handler) http.Handler {
 		}
 		control := http.NewResponseController(w)
 		bounded := control.SetReadDeadline(time.Now().Add(lateTime)) == nil
-		closes := w.Header().Get("Connection") == "close" || r.Close && sent.Status >= http.StatusBadRequest
+		closes := w.Header().Get("Connection") == "close" || (r.Close && sent.Status >= http.StatusBadRequest)
 		if bounded && closes && control.Flush() == nil {
 			spare(r.Context())
 			_, _ = io.CopyN(io.Discard, r.Body, lateBytes)

@@ -25,7 +25,7 @@ func clean(r *http.Request) bool {
 	}
 	given := r.URL.EscapedPath() // as the mux does, because a group's name may contain slashes
 	cleaned := path.Clean(given)
-	return cleaned == given || cleaned != "/" && cleaned+"/" == given
+	return cleaned == given || (cleaned != "/" && cleaned+"/" == given)
 }
 
 // Routes serves mux's patterns. Other requests get problem details: 404, or 405 with Allow.

@@ -115,7 +115,7 @@ func requestedPage(r *http.Request) string {
 // prefix the result with "./", so it cannot name another host.
 func within(to string) string {
 	u, err := url.Parse("/" + to)
-	if err != nil || u.Host != "" || u.Path != "/" && strings.TrimSuffix(u.Path, "/") != path.Clean(u.Path) ||
+	if err != nil || u.Host != "" || (u.Path != "/" && strings.TrimSuffix(u.Path, "/") != path.Clean(u.Path)) ||
 		strings.ContainsFunc(u.Path, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f }) {
 		return ""
 	}

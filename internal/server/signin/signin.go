@@ -99,8 +99,11 @@ func (h *handler) authenticate(w http.ResponseWriter, r *http.Request) (user, er
 		return h.userForKey(r, nil, "")
 	}
 	v, err := h.userForKey(r, s, s.key)
-	if err != nil || v.session == nil {
+	if err != nil {
 		return v, err
+	}
+	if v.session == nil {
+		return v, nil
 	}
 	return v, h.query(w, r, v.Actor, func(ctx context.Context) error {
 		ended, err := h.cfg.Sessions.Ended(ctx, s.id)

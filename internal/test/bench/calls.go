@@ -155,7 +155,7 @@ func (c *caller) repeat(ctx context.Context, t task, transaction func(user int) 
 	}
 	startProfile()
 	defer stopProfile()
-	for i, began := 0, time.Now(); i < 2*warmUp || i < t.Jobs && time.Since(began) < t.Lasting; i++ {
+	for i, began := 0, time.Now(); i < 2*warmUp || (i < t.Jobs && time.Since(began) < t.Lasting); i++ {
 		if err := transaction(i); err != nil {
 			return nil, err
 		}

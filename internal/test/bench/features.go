@@ -248,8 +248,11 @@ func (a *audience) storeRules(ctx context.Context, t task, channel notifyq.Chann
 	policy := notifyq.Policy{Unsubscribe: true}
 	apply(f.policy, &policy)
 	err := errors.Join(a.root.SetCategory(ctx, "news", users.Category{Via: via}), a.client.Policies().Set(ctx, "news", policy, notifyq.Operation{}))
-	if err != nil || f.store == nil {
+	if err != nil {
 		return err
+	}
+	if f.store == nil {
+		return nil
 	}
 	return f.store(ctx, a.queue)
 }

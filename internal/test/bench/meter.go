@@ -124,8 +124,11 @@ func emptied(ctx context.Context, pool *pgxpool.Pool, left string, done func() b
 	for {
 		if done() {
 			var more bool
-			if err := pool.QueryRow(ctx, left).Scan(&more); err != nil || !more {
+			if err := pool.QueryRow(ctx, left).Scan(&more); err != nil {
 				return err
+			}
+			if !more {
+				return nil
 			}
 		}
 		select {

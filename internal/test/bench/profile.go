@@ -28,8 +28,11 @@ func profiled(path string, run func() (figures, error)) (figures, error) {
 	cpuProfile = new(bytes.Buffer)
 	f, err := run()
 	stopProfile()
-	if err != nil || cpuProfile.Len() == 0 { // the http task times another process
+	if err != nil {
 		return f, err
+	}
+	if cpuProfile.Len() == 0 { // the http task times another process
+		return f, nil
 	}
 	return f, os.WriteFile(path, cpuProfile.Bytes(), 0o644)
 }

@@ -105,8 +105,11 @@ func (r *smtpRelay) serve(conn net.Conn) {
 func appendData(data []byte, in *bufio.Reader) ([]byte, error) {
 	for {
 		line, err := in.ReadSlice('\n')
-		if err != nil || string(line) == ".\r\n" {
+		if err != nil {
 			return data, err
+		}
+		if string(line) == ".\r\n" {
+			return data, nil
 		}
 		if line[0] == '.' {
 			line = line[1:]

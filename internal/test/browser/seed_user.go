@@ -47,8 +47,11 @@ func (m *incident) seedUser(ctx context.Context) error {
 	handled := func() error {
 		for {
 			p, err := retail.Explain(ctx, "u42", users.ExplainParams{Limit: 1})
-			if err != nil || !strings.HasPrefix(p.Notices[0].Outcomes[0].Status, "P") {
+			if err != nil {
 				return err
+			}
+			if !strings.HasPrefix(p.Notices[0].Outcomes[0].Status, "P") {
+				return nil
 			}
 			time.Sleep(20 * time.Millisecond)
 		}

@@ -150,8 +150,11 @@ func (s *Server) await(t testing.TB, query string, args ...any) {
 	s.connected(t, query, func(ctx context.Context, conn *pgx.Conn) error {
 		for {
 			var done bool
-			if err := conn.QueryRow(ctx, query, args...).Scan(&done); err != nil || done {
+			if err := conn.QueryRow(ctx, query, args...).Scan(&done); err != nil {
 				return err
+			}
+			if done {
+				return nil
 			}
 			time.Sleep(awaitPause)
 		}

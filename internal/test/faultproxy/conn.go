@@ -178,7 +178,7 @@ func (c *conn) takeCommit() bool {
 	p := c.proxy
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.commitsToDrop == 0 || p.commitText != "" && !c.sentText {
+	if p.commitsToDrop == 0 || (p.commitText != "" && !c.sentText) {
 		return false
 	}
 	p.commitsToDrop--

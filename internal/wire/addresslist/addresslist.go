@@ -20,7 +20,7 @@ func Split(s string) iter.Seq[string] {
 				i++
 			case quoted:
 			case c == '@':
-				complete = complete || i > 0 && s[i-1] != ' ' // "Ann @ Shop" is a name
+				complete = complete || (i > 0 && s[i-1] != ' ') // "Ann @ Shop" is a name
 			case complete && (c == ',' || c == ';'):
 				if !yield(s[start:i]) {
 					return

@@ -23,7 +23,7 @@ func Parse(text string) (string, error) {
 	if err == nil && u.Port() != "" {
 		_, err = strconv.ParseUint(u.Port(), 10, 16)
 	}
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || strings.Trim(text, allowed) != "" {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || strings.Trim(text, allowed) != "" {
 		return "", errors.New("must be an ASCII URL such as https://notify.example.com, without credentials, a query or a fragment")
 	}
 	return strings.TrimRight(u.Scheme+text[len(u.Scheme):], "/"), nil
@@ -35,7 +35,7 @@ func IsHostname(host string) bool {
 		return false
 	}
 	for _, r := range host {
-		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+		letter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9')
 		if !letter && r != '-' && r != '_' && r != '.' {
 			return false
 		}

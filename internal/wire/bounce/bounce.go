@@ -106,7 +106,7 @@ func (f Failure) text() string {
 // summary.
 func (f Failure) Code() (code string) {
 	for _, match := range compiled().enhancedCode.FindAllStringSubmatch(f.text()+"  "+f.Status, 10) {
-		if code == "" || strings.HasSuffix(code, ".0.0") || code == "5.1.0" && match[1] != "5.0.0" {
+		if code == "" || strings.HasSuffix(code, ".0.0") || (code == "5.1.0" && match[1] != "5.0.0") {
 			code = match[1]
 		}
 	}
@@ -143,7 +143,7 @@ func (f Failure) Hard(statedHard bool) bool {
 		code == "5.2.1" && (strings.Contains(words, "disabled") || strings.Contains(words, "inactive")):
 		return true
 	case p.unknownUser.MatchString(p.supposition.ReplaceAllString(words, "")) && !p.unknownDomain.MatchString(words), statedHard && p.likelyDead.MatchString(words):
-		return slices.Contains(inconclusive, code) || statedHard && slices.Contains(misused, code)
+		return slices.Contains(inconclusive, code) || (statedHard && slices.Contains(misused, code))
 	case !statedHard || !slices.Contains(inconclusive, code):
 		return false
 	}

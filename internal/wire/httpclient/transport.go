@@ -72,11 +72,11 @@ func Send(ctx context.Context, t http.RoundTripper, req *http.Request) (_ *http.
 	if err == nil && response.Body == nil { // http.Client tolerates this too
 		response.Body = http.NoBody
 	}
-	return response, connected.Load() || !traced.Load() && !isDialError(err), err
+	return response, connected.Load() || (!traced.Load() && !isDialError(err)), err
 }
 
 func isDialError(err error) bool {
 	var operation *net.OpError
 	var lookup *net.DNSError
-	return errors.As(err, &lookup) || errors.As(err, &operation) && (operation.Op == "dial" || operation.Op == "proxyconnect")
+	return errors.As(err, &lookup) || (errors.As(err, &operation) && (operation.Op == "dial" || operation.Op == "proxyconnect"))
 }

@@ -327,14 +327,14 @@ func (h *History) addEvent(body []byte) error {
 		isFrequency := e.Category != "" && e.Channel != "" && slices.Contains([]string{"immediately", "daily", "weekly"}, e.Frequency)
 		complete = (isFrequency || e.Category+e.Channel+e.Frequency == "") && e.ProfileHash != "" && !e.AllTenants
 	case RecipientErased:
-		complete = len(e.AddressHashes) > 0 && e.UserHash+e.ProfileHash == "" || e.UserHash != "" && !e.AllTenants
+		complete = (len(e.AddressHashes) > 0 && e.UserHash+e.ProfileHash == "") || (e.UserHash != "" && !e.AllTenants)
 	case TenantPurged:
 		complete = e.Tenant != "" && e.TenantHash != ""
 	case NoticeWithdrawn:
 		complete = e.TenantHash != "" && len(e.NoticeHashes) > 0 && len(e.NoticeHashes) <= MaxNoticeHashes && !e.AllTenants
 	case ContactChanged:
 		complete = e.Channel != "" && len(e.AddressHashes) == 1 && e.AddressHashes[0] != "" && !e.AllTenants &&
-			(e.ProfileHash != "" || e.Device && e.Removed)
+			(e.ProfileHash != "" || (e.Device && e.Removed))
 	default:
 		return nil
 	}

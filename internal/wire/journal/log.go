@@ -248,7 +248,7 @@ func (h *logReader) finish() {
 	sent := map[uuid.UUID]bool{}
 	for i := range h.records {
 		r := &h.records[i]
-		if s := &r.status; s.verdict == absent || s.ambiguous != "" && !h.proven[s.ambiguous] {
+		if s := &r.status; s.verdict == absent || (s.ambiguous != "" && !h.proven[s.ambiguous]) {
 			s.verdict = r.guess
 		}
 		for _, e := range r.keys {
@@ -274,7 +274,7 @@ func (h *logReader) finish() {
 				h.Events = append(h.Events, e)
 				used = true
 			}
-			used = used || r.status.verdict == unclear && h.Unclear[e.JobID] != ""
+			used = used || (r.status.verdict == unclear && h.Unclear[e.JobID] != "")
 		}
 		if !used {
 			h.Ignored++

@@ -147,7 +147,7 @@ func statusOf(fields []field) status {
 		found.ambiguous = best.name
 	}
 	for _, other := range fields[1:] {
-		rival := order(other) == order(best) || order(best) == plainName && order(other) == eventName
+		rival := order(other) == order(best) || (order(best) == plainName && order(other) == eventName)
 		if rival && found.verdict >= accepted && verdictOf(other.value) == notSent {
 			return status{verdict: unclear, text: found.text + " beside " + describe(other.value)}
 		}
@@ -201,7 +201,7 @@ func statusOfJSON(value []byte, depth int) status {
 		}
 	}
 	own := statusOf(fields)
-	if own.verdict == absent || !own.isCertain() && own.verdict == unclear && nested.verdict != absent {
+	if own.verdict == absent || (!own.isCertain() && own.verdict == unclear && nested.verdict != absent) {
 		return nested
 	}
 	return own

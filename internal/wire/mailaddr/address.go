@@ -62,7 +62,7 @@ func wasDisallowed(r rune) bool {
 		0x3164, 0xffa0, 0x2f868, 0x2f874, 0x2f91f, 0x2f95f, 0x2f9bf:
 		return true
 	}
-	return 0x10a0 <= r && r <= 0x10c5 || 0x206a <= r && r <= 0x206f || 0x1d173 <= r && r <= 0x1d17a || unicode15.Lacks(r)
+	return (0x10a0 <= r && r <= 0x10c5) || (0x206a <= r && r <= 0x206f) || (0x1d173 <= r && r <= 0x1d17a) || unicode15.Lacks(r)
 }
 
 // IsASCII reports whether s contains only ASCII.

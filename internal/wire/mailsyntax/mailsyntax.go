@@ -72,7 +72,7 @@ func isDotAtom(local string) bool {
 }
 
 func isAtext(b byte) bool {
-	return 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9' ||
+	return ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9') ||
 		strings.IndexByte("!#$%&'*+-/=?^_`{|}~", b) >= 0
 }
 
@@ -96,7 +96,7 @@ func isLabel(label string) bool {
 	}
 	for i := range len(label) {
 		b := label[i]
-		if !('a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9' || b == '-') {
+		if !(('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9') || b == '-') {
 			return false
 		}
 	}

@@ -209,7 +209,7 @@ func firstCharacter(s string) string {
 	var afterVirama, halfFlag bool
 	for i, r := range s {
 		flag := unicode.Is(unicode.Regional_Indicator, r)
-		prefixed := strings.ContainsRune(prefixes, previous) || 0x1100 <= previous && previous <= 0x115f || 0xa960 <= previous && previous <= 0xa97c
+		prefixed := strings.ContainsRune(prefixes, previous) || (0x1100 <= previous && previous <= 0x115f) || (0xa960 <= previous && previous <= 0xa97c)
 		switch {
 		case i == 0, extends(r), previous == '\r' && r == '\n', halfFlag && flag, afterVirama && unicode.IsLetter(r):
 		case prefixed && !strings.ContainsRune(markupCharacters, r): // the ranges are Hangul's leading consonants
@@ -218,18 +218,18 @@ func firstCharacter(s string) string {
 		}
 		previous = r
 		halfFlag = flag && !halfFlag
-		afterVirama = strings.ContainsRune(viramas, r) || afterVirama && extends(r)
+		afterVirama = strings.ContainsRune(viramas, r) || (afterVirama && extends(r))
 	}
 	return s
 }
 
 // standsAlone reports whether r is among the most frequent characters, which join no other: Latin, Cyrillic and Chinese.
 func standsAlone(r rune) bool {
-	return ' ' <= r && r < 0x300 || 0x400 <= r && r < 0x480 || 0x4e00 <= r && r < 0xa000
+	return (' ' <= r && r < 0x300) || (0x400 <= r && r < 0x480) || (0x4e00 <= r && r < 0xa000)
 }
 
 // extends reports whether r belongs to the character before it. The ranges are skin tones, and Hangul's vowels and final consonants.
 func extends(r rune) bool {
 	return !standsAlone(r) && (unicode.In(r, unicode.M, unicode.Other_Grapheme_Extend) || strings.ContainsRune("\u200d\u0e33\u0eb3", r) ||
-		0x1f3fb <= r && r <= 0x1f3ff || 0x1160 <= r && r <= 0x11ff || 0xd7b0 <= r && r <= 0xd7fb)
+		(0x1f3fb <= r && r <= 0x1f3ff) || (0x1160 <= r && r <= 0x11ff) || (0xd7b0 <= r && r <= 0xd7fb))
 }

@@ -24,7 +24,7 @@ func Escape(text string) string {
 func needsEscape(text string) bool {
 	first, _ := utf8.DecodeRuneInString(text)
 	return strings.ContainsRune(`=+-@＝＋－＠'"`+BOM, first) || strings.TrimSpace(text) != text ||
-		unicode.IsDigit(first) && !strings.Contains(text, "@")
+		(unicode.IsDigit(first) && !strings.Contains(text, "@"))
 }
 
 // Unescape reverses Escape. It trims other cells, and unwraps ="text", which some exporters use to protect numbers.

@@ -83,7 +83,7 @@ func Quote(s string) []byte {
 		}
 		for end := min(i+8, len(s)); i < end; {
 			r, size := utf8.DecodeRuneInString(s[i:])
-			if r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029' || r == utf8.RuneError && size == 1 {
+			if r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029' || (r == utf8.RuneError && size == 1) {
 				out = append(out, s[copied:i]...)
 				copied = i + size
 				if k := strings.IndexByte("\"\\\b\f\n\r\t", s[i]); k >= 0 {

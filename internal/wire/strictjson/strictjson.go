@@ -152,8 +152,11 @@ func (c *checker) value() error {
 				open = open[:len(open)-1]
 			}
 		}
-		if err != nil || !more {
+		if err != nil {
 			return err
+		}
+		if !more {
+			return nil
 		}
 		if inner := &open[len(open)-1]; inner.end == '}' {
 			if err := c.name(&inner.names); err != nil {

@@ -59,7 +59,7 @@ func (c *Cache[T]) lookup(ctx context.Context) (current *T, refreshed <-chan sin
 	if expiresWithin(expiryMargin) {
 		c.current = nil
 	}
-	if c.current == nil || expiresWithin(renewBefore) && time.Since(c.renewed) >= renewEvery {
+	if c.current == nil || (expiresWithin(renewBefore) && time.Since(c.renewed) >= renewEvery) {
 		c.renewed = time.Now()
 		refreshed = c.flight.DoChan("", func() (any, error) { return c.refresh(context.WithoutCancel(ctx)) })
 	}

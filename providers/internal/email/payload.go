@@ -26,7 +26,7 @@ func ParseForSMTP(raw json.RawMessage) (message.Email, error) {
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && strings.HasPrefix(invalid.Field, "Payload.template") {
 		return Parse(without(raw, func(name string, _ []byte) bool { return name == "template" }))
 	}
-	if e.Template != nil && (strings.TrimSpace(e.Subject) == "" || e.Text == "" && e.HTML == "") {
+	if e.Template != nil && (strings.TrimSpace(e.Subject) == "" || (e.Text == "" && e.HTML == "")) {
 		return message.Email{}, payload.Invalid("template", "is not supported by SMTP: provide subject, and text or html")
 	}
 	return e, err

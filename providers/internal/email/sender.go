@@ -24,7 +24,7 @@ func ParseSender(s string) (mail.Address, error) {
 		return mail.Address{}, errors.New("must be UTF-8 without control characters")
 	}
 	name, bare := mailaddr.Sender(s)
-	if strings.Count(bare, "@") != 1 || s[0] == '"' && strings.Count(s, `"`) == 1 { // a setting's quotes were cut
+	if strings.Count(bare, "@") != 1 || (s[0] == '"' && strings.Count(s, `"`) == 1) { // a setting's quotes were cut
 		return mail.Address{}, errors.New("must be one address, with or without a name")
 	}
 	if bare == s && strings.ContainsAny(s, "<>() ") {

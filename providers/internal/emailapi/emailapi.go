@@ -117,7 +117,7 @@ func (c *Client) finish(ctx context.Context, d notifyq.Delivery, m *email.Messag
 		return notifyq.Receipt{}, withoutDeduplication(err, reply.Status)
 	}
 	// The SES sandbox reports an unverified recipient as a configuration error.
-	if notifyq.IsPermanent(err) || notifyq.IsMisconfigured(err) && reply.Status == http.StatusBadRequest {
+	if notifyq.IsPermanent(err) || (notifyq.IsMisconfigured(err) && reply.Status == http.StatusBadRequest) {
 		if refused := refusedCopies(reply.Body, m); len(refused) > 0 {
 			for _, address := range refused {
 				m.Drop(address, fmt.Sprintf("%s error %s", c.api.Name, notifyq.CodeOf(err)))

@@ -51,7 +51,7 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	id, code := a.Read(r.Header, r.Body)
 	row := a.Match(r.Status, id, code, d, now)
 	switch isPage := id == "" && isWebPage(r.Body); {
-	case row.Outcome == Accepted && (!isPage || a.AcceptsPages && !wholeDocument.MatchString(string(r.Body))):
+	case row.Outcome == Accepted && (!isPage || (a.AcceptsPages && !wholeDocument.MatchString(string(r.Body)))):
 		return notifyq.Receipt{ProviderID: id}, nil
 	case row.Outcome == Accepted && a.AcceptsPages:
 		return notifyq.Receipt{Warning: pageInstead}, nil
@@ -124,7 +124,7 @@ func (*optOutError) MayBeOptOut() bool { return true }
 
 // MayBeAccepted reports whether a vendor may have accepted a notification despite an error status.
 func MayBeAccepted(status int) bool {
-	return status == http.StatusConflict || status/100 == 5 && status != http.StatusServiceUnavailable
+	return status == http.StatusConflict || (status/100 == 5 && status != http.StatusServiceUnavailable)
 }
 
 // wait returns the retry delay that a reply requests.

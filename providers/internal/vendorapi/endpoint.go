@@ -44,7 +44,7 @@ func (a *API) Endpoint(given, fallback string) (string, error) {
 // isSameAPI reports whether host is own or a variant of it, as api.eu.mailgun.net is of api.mailgun.net.
 func isSameAPI(host, own string) bool {
 	domain, isAPI := strings.CutPrefix(own, "api.")
-	return host == own || isAPI && strings.HasPrefix(host, "api.") && strings.HasSuffix(host, "."+domain)
+	return host == own || (isAPI && strings.HasPrefix(host, "api.") && strings.HasSuffix(host, "."+domain))
 }
 
 // endpointError marks a failure that a wrong URL can cause, so that send-test can name the setting.

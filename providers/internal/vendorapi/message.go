@@ -173,7 +173,7 @@ func markQuoted(marks []bool, words []string, text string) {
 	punctuation := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 	for i, word := range words {
 		bare := strings.TrimFunc(word, punctuation)
-		if strings.Contains(word, text) || digits(bare) == maxDigits && strings.Contains(text, bare) {
+		if strings.Contains(word, text) || (digits(bare) == maxDigits && strings.Contains(text, bare)) {
 			marks[i] = true
 		}
 		if i == 0 || bare == "" {
@@ -201,7 +201,7 @@ func stringValues(document []byte) iter.Seq[string] {
 				literal := document[start : i+1]
 				start = -1
 				isName := bytes.HasPrefix(bytes.TrimSpace(document[i+1:]), []byte(":"))
-				if isName || len(literal) > 4<<10 && bytes.IndexByte(literal, ' ') < 0 {
+				if isName || (len(literal) > 4<<10 && bytes.IndexByte(literal, ' ') < 0) {
 					continue
 				}
 				var text string

@@ -39,7 +39,7 @@ var codeForm = lazyregexp.New(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
 
 // withoutPersonal returns code, or "" if it might contain notification data.
 func withoutPersonal(code string, d notifyq.Delivery) string {
-	if !codeForm.MatchString(code) || d.Recipient != "" && strings.Contains(code, d.Recipient) {
+	if !codeForm.MatchString(code) || (d.Recipient != "" && strings.Contains(code, d.Recipient)) {
 		return ""
 	}
 	if strings.Contains(d.Recipient, code) || strings.Contains(d.Tenant, code) || bytes.Contains(d.Payload, []byte(code)) {

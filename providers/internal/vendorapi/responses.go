@@ -86,7 +86,7 @@ type Responses []Response
 func (t Responses) Row(status int, code string, d notifyq.Delivery, now time.Time) int {
 	return slices.IndexFunc(t, func(a Response) bool {
 		return a.fits(status, code) && (!a.Later || d.Attempt > 1) &&
-			(a.After == 0 || !d.FirstAttemptAt.IsZero() && now.Sub(d.FirstAttemptAt) >= a.After)
+			(a.After == 0 || (!d.FirstAttemptAt.IsZero() && now.Sub(d.FirstAttemptAt) >= a.After))
 	})
 }
 

@@ -44,7 +44,7 @@ func addressList(list ...message.Address) string {
 // Address formats a for a header. The address is always in angle brackets.
 func Address(a message.Address) string {
 	// net/mail leaves "=?" for mail clients to decode, and does not escape a backslash in an encoded word.
-	if strings.Contains(a.Name, "=?") || strings.Contains(a.Name, `\`) && !isPlainHeader(a.Name) {
+	if strings.Contains(a.Name, "=?") || (strings.Contains(a.Name, `\`) && !isPlainHeader(a.Name)) {
 		return encodeName(a.Name) + " <" + a.Email + ">"
 	}
 	s := (&mail.Address{Name: a.Name, Address: a.Email}).String()

@@ -112,7 +112,7 @@ func text(mediaType, content string) part {
 // isLiteral marks the bytes that quoted-printable does not escape within a line.
 var isLiteral = func() (table [256]bool) {
 	for c := range table {
-		table[c] = c == '\t' || c >= ' ' && c <= '~' && c != '='
+		table[c] = c == '\t' || (c >= ' ' && c <= '~' && c != '=')
 	}
 	return table
 }()

@@ -80,7 +80,7 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		} else if r.Code != "" {
 			code = r.Code
 		}
-		if got := notifyq.CodeOf(err); err != nil && (got == "" || row.Codes != "" && got != code) {
+		if got := notifyq.CodeOf(err); err != nil && (got == "" || (row.Codes != "" && got != code)) {
 			t.Errorf("%d %s: the error code is %q, want %q", r.Status, r.Body, got, code)
 		}
 		server.CloseClientConnections()
